@@ -2,22 +2,122 @@
 
 SET LOCAL check_function_bodies = off;
 
-DROP FUNCTION announce_contradiction(uuid,text,boolean);
-DROP FUNCTION balance_rows(bigint,boolean,uuid[],bigint[],numeric[],text[]);
-DROP FUNCTION cancel_part(export_jobs,text,text);
-DROP FUNCTION decide_rows_of(uuid,text,boolean,text,text);
-DROP FUNCTION purge_rows(bigint,integer,boolean);
-DROP FUNCTION retirement_concerns();
-DROP FUNCTION rows_at_stake(uuid,boolean,boolean);
-DROP FUNCTION take_rows(bigint,integer,uuid[],bigint[]);
+ALTER FUNCTION abandon_skip(bigint) RENAME TO abandon_skip_replaced;
+ALTER FUNCTION add_member(export_jobs,uuid,integer,uuid) RENAME TO add_member_replaced;
+ALTER FUNCTION add_pieces(uuid,uuid,jsonb,interval) RENAME TO add_pieces_replaced;
+ALTER FUNCTION add_wakeup(uuid,integer,timestamp with time zone) RENAME TO add_wakeup_replaced;
+ALTER FUNCTION advance_events(integer) RENAME TO advance_events_replaced;
+ALTER FUNCTION announce(text,uuid,uuid,uuid,jsonb) RENAME TO announce_replaced;
+ALTER FUNCTION announce_contradiction(uuid,text,boolean) RENAME TO announce_contradiction_replaced;
+ALTER FUNCTION announce_incident(text,incidents,jsonb) RENAME TO announce_incident_replaced;
+ALTER FUNCTION announce_incidents(interval,interval) RENAME TO announce_incidents_replaced;
+ALTER FUNCTION announce_wait_for_approval(uuid) RENAME TO announce_wait_for_approval_replaced;
+ALTER FUNCTION approve_with_token(uuid,text,boolean,bytea,uuid) RENAME TO approve_with_token_replaced;
+ALTER FUNCTION audit_version(text,uuid,text,text) RENAME TO audit_version_replaced;
+ALTER FUNCTION authors_of(export_jobs) RENAME TO authors_of_replaced;
+ALTER FUNCTION awaits_query_approval(scheduled_jobs) RENAME TO awaits_query_approval_replaced;
+ALTER FUNCTION balance_rows(bigint,boolean,uuid[],bigint[],numeric[],text[]) RENAME TO balance_rows_replaced;
+ALTER FUNCTION batches_of_delivery(uuid,text) RENAME TO batches_of_delivery_replaced;
+ALTER FUNCTION begin_balance(integer,jsonb,interval) RENAME TO begin_balance_replaced;
+ALTER FUNCTION begin_rows(uuid,jsonb,jsonb,uuid,uuid,text,text,interval) RENAME TO begin_rows_replaced;
+ALTER FUNCTION cancel_members(uuid,text,text) RENAME TO cancel_members_replaced;
+ALTER FUNCTION cancel_pieces(uuid,text,text) RENAME TO cancel_pieces_replaced;
+ALTER FUNCTION checksum_to_approve(export_jobs) RENAME TO checksum_to_approve_replaced;
+ALTER FUNCTION claim_answer_folder(uuid[],text[],uuid,interval) RENAME TO claim_answer_folder_replaced;
+ALTER FUNCTION compare_with_earlier_files(row_batches,uuid[]) RENAME TO compare_with_earlier_files_replaced;
+ALTER FUNCTION compare_with_last(uuid,integer) RENAME TO compare_with_last_replaced;
+ALTER FUNCTION complete_run(uuid) RENAME TO complete_run_replaced;
+ALTER FUNCTION create_occurrence(uuid,jsonb,text,timestamp with time zone,timestamp with time zone,uuid,text,text,jsonb,timestamp with time zone,timestamp with time zone) RENAME TO create_occurrence_replaced;
+ALTER FUNCTION create_period_job(uuid,uuid,text,timestamp with time zone,text,uuid,text,jsonb,timestamp with time zone,timestamp with time zone) RENAME TO create_period_job_replaced;
+ALTER FUNCTION create_resend(uuid,uuid,text,text,text,boolean) RENAME TO create_resend_replaced;
+ALTER FUNCTION decide_rows_of(uuid,text,boolean,text,text) RENAME TO decide_rows_of_replaced;
+ALTER FUNCTION delivered_until(integer,bytea) RENAME TO delivered_until_replaced;
+ALTER FUNCTION delivery_state(uuid,text) RENAME TO delivery_state_replaced;
+ALTER FUNCTION describe_kept_file(uuid) RENAME TO describe_kept_file_replaced;
+ALTER FUNCTION describe_pieces(export_jobs) RENAME TO describe_pieces_replaced;
+ALTER FUNCTION describe_rows_of(uuid) RENAME TO describe_rows_of_replaced;
+ALTER FUNCTION dismiss_problem(uuid,uuid,text,text) RENAME TO dismiss_problem_replaced;
+ALTER FUNCTION divide_batch(bigint,bigint[],integer[],integer) RENAME TO divide_batch_replaced;
+ALTER FUNCTION earlier_delivery(export_jobs) RENAME TO earlier_delivery_replaced;
+ALTER FUNCTION end_piece(export_jobs,text) RENAME TO end_piece_replaced;
+ALTER FUNCTION entries_of_row(uuid) RENAME TO entries_of_row_replaced;
+ALTER FUNCTION exhausted_sessions(uuid,uuid) RENAME TO exhausted_sessions_replaced;
+ALTER FUNCTION finish_reading(uuid,uuid,text,text,bytea,text,boolean) RENAME TO finish_reading_replaced;
+ALTER FUNCTION finish_rows(bigint,integer,boolean) RENAME TO finish_rows_replaced;
+ALTER FUNCTION give_deadline(uuid,text,timestamp with time zone) RENAME TO give_deadline_replaced;
+ALTER FUNCTION guard_rows(export_jobs) RENAME TO guard_rows_replaced;
+ALTER FUNCTION has_sent_rows(integer) RENAME TO has_sent_rows_replaced;
+ALTER FUNCTION hold_rows_of(uuid,boolean) RENAME TO hold_rows_of_replaced;
+ALTER FUNCTION insert_added_answer(answers,text) RENAME TO insert_added_answer_replaced;
+ALTER FUNCTION is_owed(deliveries) RENAME TO is_owed_replaced;
+ALTER FUNCTION is_queued_piece(uuid) RENAME TO is_queued_piece_replaced;
+ALTER FUNCTION is_refused_in(bigint[],uuid) RENAME TO is_refused_in_replaced;
+ALTER FUNCTION jobs_with_labels(uuid[]) RENAME TO jobs_with_labels_replaced;
+ALTER FUNCTION jobs_with_rows(uuid[],timestamp with time zone) RENAME TO jobs_with_rows_replaced;
+ALTER FUNCTION journal_entry(uuid,jsonb) RENAME TO journal_entry_replaced;
+ALTER FUNCTION journal_row_parts(uuid) RENAME TO journal_row_parts_replaced;
+ALTER FUNCTION journal_rows(uuid,bigint,integer) RENAME TO journal_rows_replaced;
+ALTER FUNCTION journal_write_off(jsonb) RENAME TO journal_write_off_replaced;
+ALTER FUNCTION journals_since(timestamp with time zone) RENAME TO journals_since_replaced;
+ALTER FUNCTION keep_files(uuid,uuid,jsonb,interval,boolean,text) RENAME TO keep_files_replaced;
+ALTER FUNCTION keep_reply_fields(uuid,uuid,jsonb) RENAME TO keep_reply_fields_replaced;
+ALTER FUNCTION kept_file_conditions(export_jobs) RENAME TO kept_file_conditions_replaced;
+ALTER FUNCTION line_of_run(uuid,bigint) RENAME TO line_of_run_replaced;
+ALTER FUNCTION list_owed_rows(uuid,integer) RENAME TO list_owed_rows_replaced;
+ALTER FUNCTION may_take_effect(text,text,text,uuid,integer,text) RENAME TO may_take_effect_replaced;
+ALTER FUNCTION message_type(text,jsonb) RENAME TO message_type_replaced;
+ALTER FUNCTION name_is_busy(final_names) RENAME TO name_is_busy_replaced;
+ALTER FUNCTION newer_delivery(export_jobs) RENAME TO newer_delivery_replaced;
+ALTER FUNCTION next_step_of_run(export_jobs,deliveries,bigint) RENAME TO next_step_of_run_replaced;
+ALTER FUNCTION note_content(uuid,uuid,bytea) RENAME TO note_content_replaced;
+ALTER FUNCTION note_dropped_rows(bigint,integer) RENAME TO note_dropped_rows_replaced;
+ALTER FUNCTION note_query_check(uuid,text,text,boolean) RENAME TO note_query_check_replaced;
+ALTER FUNCTION note_refusals_written_off(uuid,boolean,text,text) RENAME TO note_refusals_written_off_replaced;
+ALTER FUNCTION note_silence(uuid,uuid,text) RENAME TO note_silence_replaced;
+ALTER FUNCTION number_events(integer) RENAME TO number_events_replaced;
+ALTER FUNCTION obstacle_of_rows(bigint,int4multirange,boolean) RENAME TO obstacle_of_rows_replaced;
+ALTER FUNCTION obstacle_to_pieces(uuid,uuid) RENAME TO obstacle_to_pieces_replaced;
+ALTER FUNCTION owed_rows_of(export_jobs) RENAME TO owed_rows_of_replaced;
+ALTER FUNCTION pass_session_slot(uuid,uuid,uuid,double precision) RENAME TO pass_session_slot_replaced;
+ALTER FUNCTION payments_named(uuid,uuid[],uuid[],text[]) RENAME TO payments_named_replaced;
+ALTER FUNCTION pieces_owe_rows(uuid) RENAME TO pieces_owe_rows_replaced;
+ALTER FUNCTION plan_pieces(uuid,uuid,text[]) RENAME TO plan_pieces_replaced;
+ALTER FUNCTION purge_rows(bigint,integer,boolean) RENAME TO purge_rows_replaced;
+ALTER FUNCTION question_about_source(row_records,text,text) RENAME TO question_about_source_replaced;
+ALTER FUNCTION record_answer(answers,uuid,text,text,jsonb) RENAME TO record_answer_replaced;
+ALTER FUNCTION record_balance(uuid,text,text,boolean,bigint[],text,jsonb) RENAME TO record_balance_replaced;
+ALTER FUNCTION record_served_version(text,text,jsonb) RENAME TO record_served_version_replaced;
+ALTER FUNCTION refused_entries(uuid,boolean) RENAME TO refused_entries_replaced;
+ALTER FUNCTION release_turn(uuid,text) RENAME TO release_turn_replaced;
+ALTER FUNCTION remove_kept_files(uuid) RENAME TO remove_kept_files_replaced;
+ALTER FUNCTION report_old_rows(bigint,uuid[],bigint[]) RENAME TO report_old_rows_replaced;
+ALTER FUNCTION retire_uploads(interval,boolean) RENAME TO retire_uploads_replaced;
+ALTER FUNCTION retirement_concerns() RENAME TO retirement_concerns_replaced;
+ALTER FUNCTION review_row_batch(bigint,boolean) RENAME TO review_row_batch_replaced;
+ALTER FUNCTION rows_at_stake(uuid,boolean,boolean) RENAME TO rows_at_stake_replaced;
+ALTER FUNCTION rows_that_arrived_twice(export_jobs) RENAME TO rows_that_arrived_twice_replaced;
+ALTER FUNCTION set_environment(text) RENAME TO set_environment_replaced;
+ALTER FUNCTION statement_of(uuid,timestamp with time zone,timestamp with time zone,integer,boolean) RENAME TO statement_of_replaced;
+ALTER FUNCTION sums_of(export_jobs[]) RENAME TO sums_of_replaced;
+ALTER FUNCTION take_rows(bigint,integer,uuid[],bigint[]) RENAME TO take_rows_replaced;
+ALTER FUNCTION take_session_slot(uuid,uuid,double precision,boolean) RENAME TO take_session_slot_replaced;
+ALTER FUNCTION totals_of_job(export_jobs) RENAME TO totals_of_job_replaced;
+ALTER FUNCTION upload_is_needed(uuid,interval) RENAME TO upload_is_needed_replaced;
+ALTER FUNCTION verdict_of_row(uuid,uuid) RENAME TO verdict_of_row_replaced;
+ALTER FUNCTION wait_for_name(uuid,uuid,text,jsonb,double precision) RENAME TO wait_for_name_replaced;
+ALTER FUNCTION watermark(integer,bytea) RENAME TO watermark_replaced;
+ALTER FUNCTION withdraw_served_versions(text,uuid[],text) RENAME TO withdraw_served_versions_replaced;
+ALTER FUNCTION write_off(integer,uuid[],text,text) RENAME TO write_off_replaced;
+ALTER FUNCTION written_off_rows(integer) RENAME TO written_off_rows_replaced;
 
-CREATE OR REPLACE FUNCTION use_token(digest bytea)
+CREATE OR REPLACE FUNCTION use_token(token_digest bytea)
 RETURNS TABLE (id uuid, name text, grants jsonb, valid boolean, proves_name boolean, provider text)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     token api_tokens;
 BEGIN
-    SELECT * INTO token FROM api_tokens WHERE sha256 = digest AND kind <> 'link';
+    -- A sign-in link can only be exchanged for a session, and does not authorize a request itself.
+    SELECT * INTO token FROM api_tokens WHERE sha256 = token_digest AND kind <> 'link';
     IF NOT FOUND THEN
         RETURN;
     END IF;
@@ -28,7 +128,7 @@ BEGIN
     provider := token.provider;
     valid := token.revoked_at IS NULL AND coalesce(token.expires_at > clock_timestamp(), true);
     IF valid AND coalesce(token.last_used_at < clock_timestamp() - interval '1 minute', true) THEN
-        UPDATE api_tokens SET last_used_at = clock_timestamp() WHERE sha256 = digest;
+        UPDATE api_tokens SET last_used_at = clock_timestamp() WHERE sha256 = token_digest;
     END IF;
     RETURN NEXT;
 END $$;
@@ -36,7 +136,8 @@ REVOKE ALL ON FUNCTION use_token FROM PUBLIC;
 COMMENT ON FUNCTION use_token IS
     'Looks up a token or session by its digest, and records its use at most once a minute. `valid` is false if it has '
     'expired or was revoked, and `proves_name` is false if someone merely typed the name. Hosts without the API also '
-    'need this function, to guard their metrics.';
+    'need this function, to guard their metrics. `grants` has the token''s roles, each for one tenant or all. '
+    '`provider` is the OpenID Connect issuer that confirmed a session, if one did.';
 GRANT EXECUTE ON FUNCTION use_token TO waybill_api, waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION issuers_of(token api_tokens) RETURNS text[] LANGUAGE sql IMMUTABLE
@@ -50,29 +151,32 @@ GRANT EXECUTE ON FUNCTION issuers_of TO PUBLIC;
 CREATE OR REPLACE FUNCTION finish_audit(entry bigint, result text) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
+    -- A request is recorded before its work begins. Only the entries of requests have an `origin`.
     UPDATE audit SET outcome = result WHERE id = entry AND origin IS NOT NULL AND outcome IS NULL;
     RETURN FOUND;
 END $$;
 REVOKE ALL ON FUNCTION finish_audit FROM PUBLIC;
 COMMENT ON FUNCTION finish_audit IS
-    'Adds the outcome to a request''s audit entry, and returns false if it already has one. No database role can '
-    'change an entry in any other way.';
+    'Adds the outcome to a request''s audit entry, and returns false if it already has one or there is no such entry. '
+    'No database role can change an entry in any other way.';
 GRANT EXECUTE ON FUNCTION finish_audit TO waybill_api, waybill_corrector, waybill_worker;
 
-CREATE OR REPLACE FUNCTION plain_name(spelt text, OUT person text, OUT domain text) LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION normalize_person_name(spelling text, OUT person text, OUT domain text) LANGUAGE plpgsql STABLE AS $$
 BEGIN
+    -- NFKC unifies variants of a character, such as full-width letters. PostgreSQL offers it only for UTF-8.
     IF getdatabaseencoding() = 'UTF8' THEN
-        spelt := normalize(spelt, NFKC);
+        spelling := normalize(spelling, NFKC);
     END IF;
-    spelt := lower(coalesce(substring(spelt FROM '<([^<>]+@[^<>]+)>'), spelt));
-    domain := nullif(trim(split_part(spelt, '@', 2)), '');
-    person := regexp_replace(split_part(spelt, '@', 1), '^.*\\|(?<=.)\+.*$|[[:space:]._-]', '', 'g');
+    -- Of "Ada Byron <ada@example.com>", only the address is used.
+    spelling := lower(coalesce(substring(spelling FROM '<([^<>]+@[^<>]+)>'), spelling));
+    domain := nullif(trim(split_part(spelling, '@', 2)), '');
+    person := regexp_replace(split_part(spelling, '@', 1), '^.*\\|(?<=.)\+.*$|[[:space:]._-]', '', 'g');
 END $$;
-REVOKE ALL ON FUNCTION plain_name FROM PUBLIC;
-COMMENT ON FUNCTION plain_name IS
+REVOKE ALL ON FUNCTION normalize_person_name FROM PUBLIC;
+COMMENT ON FUNCTION normalize_person_name IS
     'Normalizes a person''s name or mail address for comparison. `person` is the name in lower case, without spaces, '
     'dots, hyphens, underscores, a leading DOMAIN\ and a +tag. `domain` is the mail domain, if there is one.';
-GRANT EXECUTE ON FUNCTION plain_name TO PUBLIC;
+GRANT EXECUTE ON FUNCTION normalize_person_name TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION add_answer_file(given answers, OUT outcome text, OUT answer uuid)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -105,24 +209,26 @@ COMMENT ON FUNCTION answered_query IS
 GRANT EXECUTE ON FUNCTION answered_query TO waybill_corrector;
 
 CREATE OR REPLACE FUNCTION record_answer(
-    given answers, of_job uuid, said text, their_reason text, refused jsonb, OUT outcome text, OUT answer uuid,
-    OUT stranger uuid
+    given answers, of_job uuid, result_for_file text, their_reason text, refused jsonb, OUT outcome text,
+    OUT answer uuid, OUT stranger uuid
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job AND destination_id = given.destination_id);
-    written_by timestamptz := coalesce((SELECT listed_at FROM answers WHERE id = given.stands_for), clock_timestamp());
+    written_before timestamptz := coalesce(
+        (SELECT listed_at FROM answers WHERE id = given.stands_for), clock_timestamp()
+    );
     recorded_code text := 'as recorded by ' || given.added_by;
     part bigint;
 BEGIN
-    IF NOT coalesce(job.delivery_authorized_at < written_by AND may_have_arrived(job), false) THEN
+    IF NOT coalesce(job.delivery_authorized_at < written_before AND may_have_arrived(job), false) THEN
         outcome := 'NotSentBefore';
         RETURN;
     ELSIF refused <> '[]' THEN
         -- An added answer cannot be removed, so reject a mistyped key that is not in the file.
         stranger := (
             SELECT digest
-            FROM jsonb_to_recordset(refused) AS named (digest uuid)
+            FROM jsonb_to_recordset(refused) AS refused_row (digest uuid)
             EXCEPT
             SELECT entry.key
             FROM rows_in_file_of(job) AS one
@@ -138,20 +244,25 @@ BEGIN
     IF outcome <> 'Added' THEN
         RETURN;
     END IF;
+    -- The statement has a single part, which the person has matched to the job (`tied_by`).
     INSERT INTO answer_parts (
         answer_id, number, grouped_by, job_id, tied_by, decided_by, decided_because, file_result, file_code,
         file_reason, named_rows, refusals
     )
     VALUES (
-        answer, 1, 'person', of_job, 'person', given.added_by, given.added_because, said,
-        CASE WHEN said IS NOT NULL THEN recorded_code END, CASE WHEN refused = '[]' THEN their_reason END,
+        answer, 1, 'person', of_job, 'person', given.added_by, given.added_because, result_for_file,
+        CASE WHEN result_for_file IS NOT NULL THEN recorded_code END,
+        CASE WHEN refused = '[]' THEN their_reason END,
         jsonb_array_length(refused), jsonb_array_length(refused)
     )
     RETURNING id
     INTO part;
     INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason)
     SELECT part, row_number() OVER (), false, digest, 'refused', recorded_code, words, their_reason
-    FROM jsonb_to_recordset(refused) AS named (digest uuid, words text[]);
+    FROM jsonb_to_recordset(refused) AS refused_row (digest uuid, words text[]);
+    -- No reader supplies rules for a statement, so they are set here. Its content is kept for 90 days, which is the
+    -- default for readers. If it refuses rows without a result for the whole file, and the destination has a reader of
+    -- returns, those rows count as returned payments.
     UPDATE answers
     SET read_at = clock_timestamp(), outcome = 'read',
         rules = jsonb_build_object(
@@ -160,40 +271,47 @@ BEGIN
             'keep_seconds', 90 * 86400
         ) || (
             SELECT CASE
-                WHEN said IS NULL AND own.rules @? '$.answers.**.reads_returns' THEN jsonb '{"reads_returns": true}'
+                WHEN result_for_file IS NULL AND destination.rules @? '$.answers.**.reads_returns'
+                    THEN jsonb '{"reads_returns": true}'
                 ELSE '{}'
             END
-            FROM destinations AS own
-            WHERE own.id = job.destination_id
+            FROM destinations AS destination
+            WHERE destination.id = job.destination_id
         )
     WHERE id = answer;
     PERFORM refresh_answer_status(answer);
 END $$;
 REVOKE ALL ON FUNCTION record_answer FROM PUBLIC;
 COMMENT ON FUNCTION record_answer IS
-    'Records a person''s statement of the partner''s answer to a job, which counts at once and needs no reader. `said` '
-    'is the result for the whole file, if any, and `refused` is a JSON array of the refused rows. The outcome is '
-    'NotSentBefore if the file cannot have reached the partner before the answer, NotInFile if it lacks a refused row '
-    '(`stranger` is that row''s digest), and otherwise that of insert_added_answer.';
+    'Records a person''s statement of the partner''s answer to a job, which counts at once and needs no reader. '
+    '`result_for_file` is the result for the whole file, if any, and `their_reason` is the partner''s reason. '
+    '`refused` is a JSON array of the refused rows, each with the `digest` of its key and the key''s values as text '
+    '(`words`). The outcome is NotSentBefore if the file cannot have reached the partner before the answer, NotInFile '
+    'if it lacks a refused row (`stranger` is that row''s digest), and otherwise that of insert_added_answer.';
 GRANT EXECUTE ON FUNCTION record_answer TO waybill_corrector;
 
-CREATE OR REPLACE FUNCTION insert_added_answer(given answers, stated_of text, OUT result text, OUT answer uuid)
+CREATE OR REPLACE FUNCTION insert_added_answer(given answers, of_delivery_key text, OUT result text, OUT answer uuid)
 LANGUAGE plpgsql AS $$
 DECLARE
     content public.uploads := (SELECT one FROM public.uploads AS one WHERE id = given.upload_id);
     original public.answers;
     added public.answers;
 BEGIN
+    -- Add one answer at a time to a destination, so that two requests cannot both miss the duplicate. The seed 101 only
+    -- sets this lock apart from other advisory locks.
     PERFORM pg_advisory_xact_lock(hashtextextended(given.destination_id::text, 101));
     SELECT * INTO original FROM public.answers WHERE id = given.stands_for AND destination_id = given.destination_id;
+    -- If the answer to be replaced was itself added in place of another, refer to that first one.
     given.stands_for := coalesce(original.stands_for, original.id);
     -- Look for a duplicate. An uploaded file must also have the same name, because its name may identify the delivery.
-    -- A statement has its job in its content, so the checksum is enough.
+    -- A statement has its job in its content, so the checksum is enough. A copy that was not read successfully is a
+    -- duplicate only if it is neither dismissed nor of another kind. When an answer is being replaced, the copy must
+    -- also be that answer or an earlier replacement of it. Rows with `rereads` are temporary (see rereading.sql).
     SELECT * INTO added
     FROM public.answers
     WHERE destination_id = given.destination_id
       AND sha256 = content.sha256
-      AND (name = given.name OR stated_of IS NOT NULL)
+      AND (name = given.name OR of_delivery_key IS NOT NULL)
       AND rereads IS NULL
       AND (
           outcome = 'read'
@@ -213,6 +331,8 @@ BEGIN
         given.id := added.id;
         PERFORM public.dismiss_replaced_answers(given) WHERE added.outcome = 'read';
     ELSE
+        -- A destination's answers are unique by name, size and `listed_modified`. An added answer has no time from a
+        -- listing, so it gets the current microsecond.
         INSERT INTO public.answers (
             id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, upload_id, bytes, sha256,
             added_by, added_because, stands_for, about_job
@@ -228,16 +348,16 @@ BEGIN
         INSERT INTO public.audit (tenant_id, actor, action, target, detail)
         VALUES (
             added.tenant_id, added.added_by, 'add_answer', added.id::text,
-            jsonb_strip_nulls(to_jsonb(added) || jsonb_build_object('about', stated_of))
+            jsonb_strip_nulls(to_jsonb(added) || jsonb_build_object('about', of_delivery_key))
         );
         SELECT 'Added', added.id INTO result, answer;
     END IF;
 END $$;
 REVOKE ALL ON FUNCTION insert_added_answer FROM PUBLIC;
 COMMENT ON FUNCTION insert_added_answer IS
-    'Inserts an answer that a person adds. `stated_of` is the delivery key for a statement, and null for an uploaded '
-    'file. The result is Added, AlreadyAdded (the destination has this answer), AlreadyRead (the answer to be replaced '
-    'is readable), or Held (Waybill is in recovery mode).';
+    'Inserts an answer that a person adds. `of_delivery_key` is the delivery key for a statement, and null for an '
+    'uploaded file. The result is Added, AlreadyAdded (the destination has this answer), AlreadyRead (the answer to be '
+    'replaced is readable), or Held (Waybill is in recovery mode).';
 
 CREATE OR REPLACE FUNCTION has_unknown_age(answer answers) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -251,7 +371,7 @@ COMMENT ON FUNCTION has_unknown_age IS
 
 CREATE OR REPLACE FUNCTION dismiss_replaced_answers(added answers) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    -- The outcome may also be null, because a host may be trying to read one of them again.
+    -- Their `outcome` may also be null, because a host may be trying to read one of them again.
     UPDATE public.answers
     SET needs_person = false, dismissed_by = added.added_by, dismissed_at = clock_timestamp(),
         dismissed_because = format('The answer %s replaces it.', added.id)
@@ -289,11 +409,165 @@ COMMENT ON FUNCTION answers_added_by IS
 GRANT EXECUTE ON FUNCTION answers_added_by TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
+CREATE OR REPLACE FUNCTION keep_reply_fields(of_job uuid, attempt uuid, reply jsonb) RETURNS text[]
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    job export_jobs;
+    id_scope text;
+BEGIN
+    SELECT * INTO STRICT job FROM export_jobs WHERE id = of_job AND attempt_id = attempt;
+    -- An id is unique only within a destination and the address to which the file was sent. A unique index on
+    -- `reply_fields` enforces that through `id_at`, which is null for the fields that are not ids.
+    id_scope := concat(
+        job.destination_id,
+        (
+            SELECT concat(' ', detail ->> 'endpoint', detail ->> 'directory')
+            FROM export_attempt_events
+            WHERE job_id = of_job AND attempt_id = attempt AND kind = 'DeliveryAuthorized'
+        )
+    );
+    INSERT INTO awaited_results (job_id, destination_id)
+    SELECT of_job, job.destination_id
+    WHERE reply @> '{"awaits_result": true}'
+    ON CONFLICT DO NOTHING;
+    BEGIN
+        INSERT INTO reply_fields
+        SELECT of_job, key, value, CASE WHEN reply -> 'ids' ? key THEN id_scope END
+        FROM jsonb_each_text(reply -> 'fields')
+        ON CONFLICT (job_id, name) DO UPDATE
+        SET value = excluded.value;
+    EXCEPTION WHEN unique_violation THEN
+        RETURN coalesce(
+            (
+                SELECT ARRAY[other.name, other.value, other.job_id::text]
+                FROM jsonb_each_text(reply -> 'fields') AS field
+                JOIN reply_fields AS other
+                    ON (other.value, other.name, other.id_at) = (field.value, field.key, id_scope)
+                WHERE other.job_id <> of_job
+                LIMIT 1
+            ),
+            '{}'
+        );
+    END;
+    RETURN NULL;
+END $$;
+REVOKE ALL ON FUNCTION keep_reply_fields FROM PUBLIC;
+COMMENT ON FUNCTION keep_reply_fields IS
+    'Stores the fields of an API''s reply, and returns null. `reply` has `fields` (names and values), `ids` (the names '
+    'of those that are ids), and `awaits_result` (a result must be fetched for the job). If one of the ids belongs to '
+    'another job, it stores no field, and returns the field''s name, the id and that job, or an empty array if that '
+    'job is gone.';
+GRANT EXECUTE ON FUNCTION keep_reply_fields TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION result_name(job export_jobs, route text) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    RETURN route || '/' || replace(job.delivery_key, '/', '-') || '-' || right(job.id::text, 12);
+END $$;
+REVOKE ALL ON FUNCTION result_name FROM PUBLIC;
+COMMENT ON FUNCTION result_name IS
+    'Returns the name of the answer that holds a route''s result for a job. The route comes first, like a folder, '
+    'because it selects the reader. The end of the job''s id tells the jobs of one delivery apart.';
+
+CREATE OR REPLACE FUNCTION await_unread_results(destination uuid) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    INSERT INTO awaited_results (job_id, destination_id)
+    SELECT DISTINCT about_job, destination FROM answers
+    WHERE destination_id = destination AND needs_person AND outcome = 'unreadable' AND about_job IS NOT NULL
+    ON CONFLICT (job_id) DO UPDATE SET since = excluded.since;
+    UPDATE awaited_results SET next_at = '-infinity' WHERE destination_id = destination;
+END $$;
+REVOKE ALL ON FUNCTION await_unread_results FROM PUBLIC;
+COMMENT ON FUNCTION await_unread_results IS
+    'Makes every missing or unreadable result of a destination due at once. Called for a round that a person has '
+    'requested.';
+GRANT EXECUTE ON FUNCTION await_unread_results TO waybill_worker;
+
+CREATE OR REPLACE FUNCTION next_awaited_result(destination uuid, routes text[], pause interval) RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    round_began timestamptz := (SELECT tried_at FROM answer_folders WHERE destination_id = destination);
+    awaited awaited_results;
+    job export_jobs;
+    missing text[];
+BEGIN
+    FOR awaited IN
+        SELECT * FROM awaited_results WHERE destination_id = destination AND next_at < round_began ORDER BY next_at
+    LOOP
+        SELECT * INTO job FROM export_jobs WHERE id = awaited.job_id;
+        -- Find the routes without an answer. An open unreadable answer from before this wait began is requested again,
+        -- except for the reply to the commit, which cannot be repeated.
+        missing := ARRAY(
+            SELECT route
+            FROM unnest(routes) AS route
+            WHERE NOT EXISTS (
+                SELECT FROM answers
+                WHERE about_job = job.id
+                  AND starts_with(name, route || '/')
+                  AND (
+                      route = 'commit'
+                      OR (needs_person AND outcome = 'unreadable' AND listed_at < awaited.since) IS NOT TRUE
+                  )
+                OFFSET 0
+            )
+        );
+        -- Stop waiting if nothing is missing, or if the job has failed for good. A failed job that passed the publish
+        -- fence keeps waiting until it is purged, because a person may yet correct it to Completed.
+        IF missing = '{}' OR job.status = 'Failed' AND (job.publish_intended_at IS NULL OR job.purged_at IS NOT NULL)
+        THEN
+            DELETE FROM awaited_results WHERE job_id = job.id;
+            CONTINUE;
+        END IF;
+        -- Postpone the job before its result is requested. Otherwise a job for which the API keeps failing would come
+        -- before the others in every round.
+        UPDATE awaited_results
+        SET next_at = round_began + greatest(pause, least((round_began - since) / 10, '1 hour'))
+        WHERE job_id = job.id;
+        -- Ask only about delivered jobs. An import that was never committed has no refused rows either, so its result
+        -- would look like an acceptance.
+        IF job.status = 'Completed' THEN
+            RETURN jsonb_build_object(
+                'job', job.id,
+                'routes', missing,
+                'waited_seconds', greatest(extract(epoch FROM round_began - awaited.since), 0)::bigint,
+                'server', (
+                    SELECT detail ->> 'endpoint'
+                    FROM export_attempt_events
+                    WHERE job_id = job.id AND attempt_id = job.attempt_id AND kind = 'DeliveryAuthorized'
+                ),
+                'values', jsonb_strip_nulls(jsonb_build_object(
+                    'name', job.expected_file_name,
+                    'key', (
+                        SELECT coalesce(partner_key, delivery_key)
+                        FROM deliveries
+                        WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
+                    )
+                )) || (
+                    SELECT coalesce(jsonb_object_agg(name, value), '{}')
+                    FROM reply_fields
+                    WHERE job_id = job.id AND id_at IS NOT NULL
+                )
+            );
+        END IF;
+    END LOOP;
+    -- Nothing more is due. For an API, that corresponds to a complete listing of the answer folder.
+    UPDATE answer_folders SET listed_at = clock_timestamp() WHERE destination_id = destination;
+    RETURN NULL;
+END $$;
+REVOKE ALL ON FUNCTION next_awaited_result FROM PUBLIC;
+COMMENT ON FUNCTION next_awaited_result IS
+    'Returns the next delivered job whose result the current round should request, or null if none is due. The keys '
+    'are `job`, `routes` (those of `routes` that lack an answer), `waited_seconds`, `server` (where the file was '
+    'sent), and `values` (the file name, key and ids that fill the routes'' placeholders). The job is due again after '
+    'a tenth of the time that it has waited, up to an hour, but never sooner than `pause`.';
+GRANT EXECUTE ON FUNCTION next_awaited_result TO waybill_worker;
+
 CREATE OR REPLACE FUNCTION answer_for_result(of_job uuid, route text) RETURNS answers LANGUAGE plpgsql AS $$
 DECLARE
     job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = of_job);
     answer public.answers;
 BEGIN
+    -- The size and the modification time are -1 (unknown), because the answer comes from no listing.
     INSERT INTO public.answers AS known (
         id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, about_job
     )
@@ -309,8 +583,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION answer_for_result FROM PUBLIC;
 COMMENT ON FUNCTION answer_for_result IS
-    'The answer that is to hold what a route says about a job: a new one, or an unreadable one. It is null if the '
-    'route has answered already, because no other answer is ever replaced.';
+    'Returns the answer in which to store a route''s result for a job: a new one, or the existing one if that is '
+    'unreadable. Null if the route has any other answer, because that must not be overwritten.';
 
 CREATE OR REPLACE FUNCTION add_result(of_job uuid, route text, upload uuid, pages bigint[], why_missing text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -325,6 +599,7 @@ BEGIN
             reading = NULL, read_at = NULL, outcome = NULL, dismissed_by = NULL, dismissed_because = NULL,
             dismissed_at = NULL
         WHERE id = answer.id;
+    -- A failure to fetch the result again must not overwrite the error of content that was fetched earlier.
     ELSIF answer.upload_id IS NULL THEN
         UPDATE answers
         SET read_at = clock_timestamp(), outcome = 'unreadable', problem = why_missing
@@ -340,13 +615,16 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION add_result FROM PUBLIC;
 COMMENT ON FUNCTION add_result IS
-    'Stores what a route has answered about a job, or lets a person know why there is no answer.';
+    'Stores a route''s result for a job as an answer that is yet to be read. `upload` is its content, and `pages` has '
+    'the length in bytes of each page in it. If `upload` is null, it stores an unreadable answer with the reason '
+    '`why_missing` instead, and announces that it needs attention.';
 GRANT EXECUTE ON FUNCTION add_result TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION add_failed_import(of_job uuid, why text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    -- An empty list of errors would not mean that the rows were accepted.
+    -- Do not fetch the result. After a failed import, an empty list of errors would not mean that the rows were
+    -- accepted.
     DELETE FROM awaited_results WHERE job_id = of_job;
     IF NOT EXISTS (SELECT FROM answers WHERE about_job = of_job AND outcome = 'unreadable')
        AND NOT EXISTS (
@@ -358,11 +636,12 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION add_failed_import FROM PUBLIC;
 COMMENT ON FUNCTION add_failed_import IS
-    'Asks a person which rows the partner has kept of an import that the status route reports as failed, unless that '
-    'was asked or answered before.';
+    'Called when the API''s status request reports that an import has failed. Adds an unreadable answer, so that a '
+    'person finds out which rows the partner has kept. It adds none if the job already has an unreadable answer, or a '
+    'person has supplied the result.';
 GRANT EXECUTE ON FUNCTION add_failed_import TO waybill_reconciler, waybill_recovery;
 
-CREATE OR REPLACE FUNCTION add_refused_result(of_job uuid, route text, with_rules jsonb, words text) RETURNS void
+CREATE OR REPLACE FUNCTION add_refused_result(of_job uuid, route text, with_rules jsonb, their_reason text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     answer answers := answer_for_result(of_job, route);
@@ -376,13 +655,15 @@ BEGIN
     SET read_at = clock_timestamp(), outcome = 'read', problem = NULL, rules = with_rules, reader = NULL,
         reading = NULL, dismissed_by = NULL, dismissed_because = NULL, dismissed_at = NULL
     WHERE id = answer.id;
-    part := part_for_own_job(answer, NULL);
-    UPDATE answer_parts SET file_result = 'refused', file_code = 'import failed', file_reason = words WHERE id = part;
+    part := find_or_add_api_part(answer, NULL);
+    UPDATE answer_parts SET file_result = 'refused', file_code = 'import failed', file_reason = their_reason
+    WHERE id = part;
     PERFORM refresh_answer_status(answer.id);
 END $$;
 REVOKE ALL ON FUNCTION add_refused_result FROM PUBLIC;
 COMMENT ON FUNCTION add_refused_result IS
-    'Records that the import of a job has failed and that the partner has kept nothing, as a refusal of its file.';
+    'Records that the import of a job has failed and that the partner has kept nothing, as a refusal of its file. '
+    '`with_rules` has the settings of the route''s reader.';
 GRANT EXECUTE ON FUNCTION add_refused_result TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION reason_of_refused_result(of_job uuid) RETURNS text
@@ -397,9 +678,44 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION reason_of_refused_result FROM PUBLIC;
 COMMENT ON FUNCTION reason_of_refused_result IS
-    'The partner''s words that add_refused_result has stored. What a reader finds may quote a row, and is left out.';
+    'Returns the partner''s reason that add_refused_result has stored for a job, or null. Reasons that a reader has '
+    'found are left out, because they may quote a row.';
 GRANT EXECUTE ON FUNCTION reason_of_refused_result TO waybill_api, waybill_corrector, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION find_or_add_api_part(answer answers, identifier text) RETURNS bigint LANGUAGE plpgsql AS $$
+DECLARE
+    is_about_job boolean := identifier IS NULL
+        OR identifier IN (
+            SELECT value
+            FROM public.reply_fields
+            WHERE job_id = answer.about_job
+            UNION ALL
+            SELECT quote
+            FROM public.quotes
+            WHERE job_id = answer.about_job
+        );
+    grouping_key text := CASE WHEN is_about_job THEN 'request' ELSE 'word ' || identifier END;
+    part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = answer.id AND grouped_by = grouping_key);
+BEGIN
+    IF part IS NULL THEN
+        INSERT INTO public.answer_parts (answer_id, number, grouped_by, quote, job_id, tied_by, why_untied)
+        VALUES (
+            answer.id, (SELECT coalesce(max(number), 0) + 1 FROM public.answer_parts WHERE answer_id = answer.id),
+            grouping_key, identifier, CASE WHEN is_about_job THEN answer.about_job END,
+            CASE WHEN is_about_job THEN 'request' END,
+            CASE WHEN NOT is_about_job THEN 'fits_none' END
+        )
+        RETURNING id
+        INTO part;
+    END IF;
+    RETURN part;
+END $$;
+REVOKE ALL ON FUNCTION find_or_add_api_part FROM PUBLIC;
+COMMENT ON FUNCTION find_or_add_api_part IS
+    'Returns the id of the part of an API''s answer for findings that quote `identifier`, and creates it if necessary. '
+    'The part is matched to the job whose result was requested if `identifier` is null, or is one of that job''s reply '
+    'fields or identifiers (`quotes`). Otherwise it is left to a person.';
 
 CREATE OR REPLACE VIEW unread_results AS
 SELECT answer.id AS answer_id, about_job AS job_id,
@@ -417,7 +733,8 @@ WHERE needs_person
   );
 COMMENT ON VIEW unread_results IS
     'The delivered jobs whose import may have failed: the API''s result is missing or unreadable, or says that the '
-    'import failed halfway, and no person has said what became of the rows.';
+    'import failed halfway, and no person has said what became of the rows. `run_id` is the run, if the job is a piece '
+    'or replaces one.';
 GRANT SELECT ON unread_results TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
@@ -426,7 +743,7 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 BEGIN
     RETURN QUERY
     SELECT CASE WHEN read_at IS NULL THEN listed_at END,
-           (SELECT said.result FROM job_answers AS said WHERE job_id = sent.id),
+           (SELECT verdict.result FROM job_answers AS verdict WHERE job_id = sent.id),
            NOT needs_person
                OR (
                    outcome IS DISTINCT FROM 'unreadable'
@@ -455,7 +772,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION commit_replies FROM PUBLIC;
 COMMENT ON FUNCTION commit_replies IS
-    'What has become of the API''s replies to the commits of a job, its pieces and its members.';
+    'Returns a row for each stored reply to the commit of a job, of its pieces, or of the members of its set. '
+    '`unread_since` is set while the reply has not been read. `result` is the combined result of all answers to that '
+    'job. `is_understood` is false if the reply needs attention because it is unreadable or has an unmatched part. '
+    'Parts that only list rows which the reader has skipped or not reported do not count for that.';
 GRANT EXECUTE ON FUNCTION commit_replies TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -489,6 +809,8 @@ CREATE OR REPLACE FUNCTION index_job_identifiers(job export_jobs) RETURNS void L
 DECLARE
     file_name text := regexp_replace(job.expected_file_name, '^.*/', '');
 BEGIN
+    -- A member of a set or a resend has a `partner_key`, which is the delivery key as the partner knows it. Members and
+    -- replacements have the serial number of their set or original, unless their kept file has one.
     INSERT INTO public.quotes (job_id, kind, quote, destination_id, authorized_at)
     SELECT job.id, kind, quote, job.destination_id, job.delivery_authorized_at
     FROM (
@@ -535,6 +857,7 @@ COMMENT ON FUNCTION index_job_identifiers IS
 CREATE OR REPLACE FUNCTION serial_was_reused(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
+    -- The file was sent with a serial number, but its position in the delivery order has none any more.
     RETURN EXISTS (SELECT FROM quotes WHERE job_id = of_job AND kind = 'serial')
         AND EXISTS (
             SELECT FROM turns
@@ -585,7 +908,7 @@ COMMENT ON FUNCTION index_identifiers_for_new_reader IS
     'When a destination begins to expect answers or acknowledgments, stores the identifiers of its earlier jobs, so '
     'that answers can be matched to them too.';
 
-CREATE OR REPLACE FUNCTION delivery_with_identifier(destination uuid, words text[], digests uuid[]) RETURNS text
+CREATE OR REPLACE FUNCTION delivery_with_identifier(destination uuid, identifiers text[], key_digests uuid[]) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN (
@@ -596,17 +919,18 @@ BEGIN
               (
                   SELECT job_id
                   FROM quotes
-                  WHERE destination_id = destination AND quote = ANY (words)
+                  WHERE destination_id = destination AND quote = ANY (identifiers)
                   ORDER BY authorized_at DESC LIMIT 1
               ),
-              (SELECT jobs[cardinality(jobs)] FROM jobs_with_rows(digests, 'infinity') LIMIT 1)
+              (SELECT jobs[cardinality(jobs)] FROM jobs_with_rows(key_digests, 'infinity') LIMIT 1)
           )
     );
 END $$;
 REVOKE ALL ON FUNCTION delivery_with_identifier FROM PUBLIC;
 COMMENT ON FUNCTION delivery_with_identifier IS
-    'Returns the key of a delivery that has one of the identifiers in `words`, or else of one whose file had a row '
-    'with one of the key digests in `digests`. Null if there is none.';
+    'Returns the key of a delivery that has one of `identifiers`, or else of one whose file had a row with one of '
+    '`key_digests` (hashes of row keys). Null if there is none. The host uses it to notice that a file which no reader '
+    'recognizes is about one of our deliveries.';
 GRANT EXECUTE ON FUNCTION delivery_with_identifier TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION uses_of_label(wanted uuid) RETURNS SETOF row_labels LANGUAGE sql STABLE AS $$
@@ -615,13 +939,13 @@ $$;
 REVOKE ALL ON FUNCTION uses_of_label FROM PUBLIC;
 COMMENT ON FUNCTION uses_of_label IS 'Returns every use of a label (batch, file and position), latest batch first.';
 
-CREATE OR REPLACE FUNCTION jobs_with_labels(digests uuid[]) RETURNS TABLE (digest uuid, jobs uuid[])
+CREATE OR REPLACE FUNCTION jobs_with_labels(label_digests uuid[]) RETURNS TABLE (digest uuid, jobs uuid[])
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 BEGIN
     RETURN QUERY
-    WITH place AS MATERIALIZED (
+    WITH label_use AS MATERIALIZED (
         SELECT wanted, one.batch_id, one.file
-        FROM (SELECT DISTINCT unnest(digests) AS wanted) AS asked,
+        FROM (SELECT DISTINCT unnest(label_digests) AS wanted) AS distinct_labels,
              LATERAL (
                  SELECT DISTINCT batch_id, file
                  FROM uses_of_label(wanted)
@@ -634,11 +958,11 @@ BEGIN
         SELECT array_remove(array_agg(wanted), NULL) AS labels, array_remove(array_agg(job), NULL) AS senders
         FROM (
             SELECT batch_id, file, wanted, NULL::uuid AS job
-            FROM place
+            FROM label_use
             UNION ALL
-            SELECT batch.id, labeled_file(one.job), NULL, (one.job).id
+            SELECT batch.id, file_hash_prefix(one.job), NULL, (one.job).id
             FROM row_batches AS batch, jobs_with_batch(batch) AS one
-            WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place))
+            WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM label_use))
         ) AS combined
         GROUP BY batch_id, file
     )
@@ -653,7 +977,7 @@ COMMENT ON FUNCTION jobs_with_labels IS
 CREATE OR REPLACE FUNCTION labeled_rows(job export_jobs, part bigint) RETURNS TABLE (digest uuid, keys uuid[])
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 DECLARE
-    own_file bigint := labeled_file(job);
+    file_hash bigint := file_hash_prefix(job);
     batch bigint;
 BEGIN
     FOR batch IN
@@ -662,33 +986,34 @@ BEGIN
         WHERE (SELECT true FROM row_labels WHERE batch_id = in_file.batch_id LIMIT 1)
     LOOP
         RETURN QUERY
-        WITH place AS MATERIALIZED (
-            SELECT row_digest, unnest(given.positions) AS position
+        WITH label_use AS MATERIALIZED (
+            SELECT row_digest, unnest(labeled.positions) AS position
             FROM (SELECT DISTINCT row_digest FROM answer_rows WHERE part_id = part) AS reported,
                  -- With `+ 0`, only the primary key can serve this lookup, so no plan scans the batch for each label.
                  LATERAL (
                      SELECT array_agg(position) AS positions
                      FROM row_labels
-                     WHERE label = row_digest AND file = own_file AND batch_id + 0 = batch
+                     WHERE label = row_digest AND file = file_hash AND batch_id + 0 = batch
                      HAVING min(member) = max(member)
-                 ) AS given
+                 ) AS labeled
         ),
         -- Pair each label with the key at its position. The ledger is indexed by chunks of 2^14 positions.
         paired AS (
             SELECT array_remove(array_agg(row_digest), NULL) AS labels, (array_remove(array_agg(key), NULL))[1] AS key
             FROM (
                 SELECT position, row_digest, NULL::uuid AS key
-                FROM place
+                FROM label_use
                 UNION ALL
                 SELECT position, NULL, key
-                FROM (SELECT DISTINCT position >> 14 AS chunk FROM place) AS needed,
+                FROM (SELECT DISTINCT position >> 14 AS chunk FROM label_use) AS needed,
                      LATERAL (
                          SELECT position, key
                          FROM row_entries
                          WHERE batch_id = batch AND position >> 14 = chunk
                          OFFSET 0
                      ) AS entry
-                WHERE position BETWEEN (SELECT min(position) FROM place) AND (SELECT max(position) FROM place)
+                WHERE position BETWEEN (SELECT min(position) FROM label_use)
+                    AND (SELECT max(position) FROM label_use)
             ) AS combined
             GROUP BY position
         )
@@ -740,6 +1065,7 @@ BEGIN
         (SELECT max(number) FROM answer_rows WHERE part_id = part.id),
         (SELECT max(number) FROM answer_notices WHERE part_id = part.id)
     );
+    -- Pair each label of the file with the findings that name it, and with the keys of its rows.
     WITH label AS (
         SELECT array_agg(reported ORDER BY (reported).number) FILTER (WHERE keys IS NULL) AS findings, max(keys) AS keys
         FROM (
@@ -757,13 +1083,14 @@ BEGIN
     -- for the others. If several findings have the same label, result and code, only the first is copied.
     finding AS MATERIALIZED (
         SELECT reported.*, key,
-               CASE WHEN place = 1 THEN number ELSE last_number + row_number() OVER () END AS new_number
+               CASE WHEN key_index = 1 THEN number ELSE last_number + row_number() OVER () END AS new_number
         FROM label,
              LATERAL (
                  SELECT *, row_number() OVER (PARTITION BY result, code ORDER BY number) AS nth FROM unnest(findings)
              ) AS reported,
-             unnest(CASE nth WHEN 1 THEN keys ELSE keys[1:1] END) WITH ORDINALITY AS one (key, place)
+             unnest(CASE nth WHEN 1 THEN keys ELSE keys[1:1] END) WITH ORDINALITY AS one (key, key_index)
     ),
+    -- A notice shares the number of its finding, so it is copied with it.
     noticed AS (
         INSERT INTO answer_notices (part_id, number, code, reason)
         SELECT part.id, new_number, notice.code, notice.reason
@@ -780,6 +1107,7 @@ BEGIN
     FROM finding
     ON CONFLICT (part_id, number) DO UPDATE
     SET is_group = false, row_digest = excluded.row_digest, row_key = excluded.row_key;
+    -- Count the part's findings again if the statement above has written any (`FOUND`).
     UPDATE answer_parts
     SET (named_rows, refusals)
         = (SELECT count(*), count(*) FILTER (WHERE result = 'refused') FROM answer_rows WHERE part_id = part.id)
@@ -794,11 +1122,13 @@ CREATE OR REPLACE FUNCTION rows_with_label(wanted uuid) RETURNS uuid[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT ARRAY(
         SELECT DISTINCT key
-        FROM (SELECT * FROM uses_of_label(wanted) LIMIT 100) AS place,
+        FROM (SELECT * FROM uses_of_label(wanted) LIMIT 100) AS label_use,
              LATERAL (
                  SELECT key
                  FROM row_entries
-                 WHERE batch_id = place.batch_id AND position >> 14 = place.position >> 14 AND position = place.position
+                 WHERE batch_id = label_use.batch_id
+                   AND position >> 14 = label_use.position >> 14
+                   AND position = label_use.position
                  LIMIT 1
              ) AS entry
     )
@@ -842,12 +1172,12 @@ BEGIN
                                             WHERE job_id = sent.id AND result <> 'received'
                                         )
                                     )
-                   ) AS place
+                   ) AS preference
             FROM sent
         )
         SELECT id
         FROM ranked
-        WHERE place = 1 OR public.has_unknown_age(answer)
+        WHERE preference = 1 OR public.has_unknown_age(answer)
         ORDER BY publish_intended_at DESC LIMIT 10
     );
 END $$;
@@ -858,12 +1188,13 @@ COMMENT ON FUNCTION best_matching_jobs IS
     'the reader''s period is preferred to older ones, except to the latest of those if it still awaits its answer. No '
     'job is preferred if the answer''s age is unknown.';
 
-CREATE OR REPLACE FUNCTION jobs_with_rows(digests uuid[], seen_at timestamptz) RETURNS TABLE (digest uuid, jobs uuid[])
+CREATE OR REPLACE FUNCTION jobs_with_rows(key_digests uuid[], seen_at timestamptz) RETURNS TABLE (digest uuid, jobs uuid[])
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY
     WITH entry AS MATERIALIZED (
-        SELECT one.key, one.batch_id, one.position FROM unnest(digests) AS wanted, public.entries_of_row(wanted) AS one
+        SELECT one.key, one.batch_id, one.position
+        FROM unnest(key_digests) AS wanted, public.entries_of_row(wanted) AS one
     ),
     candidate AS MATERIALIZED (
         SELECT batch.id AS batch_id, (one.job).id AS job, one.positions
@@ -892,7 +1223,7 @@ COMMENT ON FUNCTION jobs_with_rows IS
 CREATE OR REPLACE FUNCTION doubt_about_match(answer answers, part answer_parts) RETURNS text LANGUAGE plpgsql STABLE AS $$
 DECLARE
     job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = part.job_id);
-    is_shared boolean := part.tied_by IN ('name', 'stem')
+    is_name_reused boolean := part.tied_by IN ('name', 'stem')
         AND EXISTS (
             SELECT FROM public.destinations WHERE id = job.destination_id AND contract @> '{"names_reused": true}'
         );
@@ -928,6 +1259,7 @@ BEGIN
        AND EXISTS (
            SELECT FROM public.answer_rows AS reported
            WHERE reported.part_id = part.id
+             -- This redundant test, here and below, is the condition of the partial index on the findings.
              AND reported.result <> 'accepted'
              AND reported.result = 'refused'
              AND (
@@ -939,7 +1271,10 @@ BEGIN
        )
     THEN
         RETURN 'repeated';
-    ELSIF (is_shared OR part.tied_by IN ('rows', 'labels')) AND public.was_lost_since(job.publish_intended_at) THEN
+    -- A reused name, a row or a label can also belong to a later job that the database has lost.
+    ELSIF (is_name_reused OR part.tied_by IN ('rows', 'labels'))
+       AND public.was_lost_since(job.publish_intended_at)
+    THEN
         RETURN 'after_loss';
     -- Returns are exempt from the next test, because no payment can be returned from a file that failed.
     ELSIF part.named_rows > 0
@@ -948,7 +1283,8 @@ BEGIN
        AND public.labels_fit_another_file(job, part.id)
     THEN
         RETURN 'fits_several';
-    ELSIF part.named_rows > 0 AND part.tied_by NOT IN ('rows', 'labels') AND (is_shared OR part.file_result IS NULL)
+    ELSIF part.named_rows > 0 AND part.tied_by NOT IN ('rows', 'labels')
+          AND (is_name_reused OR part.file_result IS NULL)
           -- Only a ledger can show that the file did not have a row.
           AND answer.rules ->> 'query' IS NOT NULL THEN
         RETURN CASE WHEN public.names_only_other_rows(job, part.id, answer.rules ->> 'query') THEN 'other_rows' END;
@@ -961,18 +1297,20 @@ COMMENT ON FUNCTION doubt_about_match IS
     'was already said of another job. after_loss: a job that was lost in a restore may fit too. fits_several: its '
     'labels also fit the file that this one replaces. other_rows: the file had none of its rows.';
 
-CREATE OR REPLACE FUNCTION find_or_match_part(answer answers, word text, kinds text[], jobs_with_rows uuid[]) RETURNS bigint
+CREATE OR REPLACE FUNCTION find_or_match_part(answer answers, identifier text, kinds text[], jobs_with_rows uuid[])
+RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
-    label text := coalesce('word ' || word, 'rows ' || jobs_with_rows::text, 'nothing');
-    serial text := CASE WHEN word ~ '^[0-9]+$' THEN regexp_replace(word, '^0+(?=.)', '') END;
-    part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = answer.id AND grouped_by = label);
+    grouping_key text := coalesce('word ' || identifier, 'rows ' || jobs_with_rows::text, 'nothing');
+    -- Serial numbers are stored without leading zeros.
+    serial text := CASE WHEN identifier ~ '^[0-9]+$' THEN regexp_replace(identifier, '^0+(?=.)', '') END;
+    part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = answer.id AND grouped_by = grouping_key);
     matches public.quotes[];
     fits uuid[];
     is_by_label boolean := jobs_with_rows IS NOT NULL AND answer.rules ? 'quotes_labels';
 BEGIN
     IF answer.about_job IS NOT NULL THEN
-        RETURN public.part_for_own_job(answer, word);
+        RETURN public.find_or_add_api_part(answer, identifier);
     ELSIF part IS NOT NULL THEN
         RETURN part;
     END IF;
@@ -986,7 +1324,7 @@ BEGIN
                  WHERE destination_id = answer.destination_id
                    AND kind = wanted
                    AND authorized_at < answer.listed_at
-                   AND quote = CASE wanted WHEN 'serial' THEN serial ELSE word END
+                   AND quote = CASE wanted WHEN 'serial' THEN serial ELSE identifier END
                  ORDER BY authorized_at DESC LIMIT 100
              ) AS latest
     );
@@ -996,8 +1334,8 @@ BEGIN
     END IF;
     fits := public.best_matching_jobs(answer, coalesce(jobs_with_rows, ARRAY(SELECT job_id FROM unnest(matches))));
     INSERT INTO public.answer_parts (answer_id, number, grouped_by, quote, fitting_jobs, job_id, tied_by, why_untied)
-    SELECT answer.id, (SELECT coalesce(max(number), 0) + 1 FROM public.answer_parts WHERE answer_id = answer.id), label,
-           word, fits, CASE WHEN cardinality(fits) = 1 THEN fits[1] END,
+    SELECT answer.id, (SELECT coalesce(max(number), 0) + 1 FROM public.answer_parts WHERE answer_id = answer.id),
+           grouping_key, identifier, fits, CASE WHEN cardinality(fits) = 1 THEN fits[1] END,
            CASE
                WHEN cardinality(fits) = 1 THEN coalesce(
                    (SELECT min(kind) FROM unnest(matches) WHERE job_id = fits[1]),
@@ -1005,7 +1343,7 @@ BEGIN
                )
            END,
            CASE
-               WHEN label = 'nothing' THEN 'names_nothing'
+               WHEN grouping_key = 'nothing' THEN 'names_nothing'
                WHEN cardinality(fits) = 0 THEN 'fits_none'
                WHEN cardinality(fits) > 1 THEN 'fits_several'
            END
@@ -1015,31 +1353,32 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION find_or_match_part FROM PUBLIC;
 COMMENT ON FUNCTION find_or_match_part IS
-    'Returns the id of the part for findings that quote the identifier `word`, or whose rows were in the files of '
-    '`jobs_with_rows`, and creates the part if necessary. `kinds` lists the kinds of identifier that `word` may be. A '
-    'new part is matched if exactly one job fits.';
+    'Returns the id of the part for findings that quote the identifier `identifier`, or whose rows were in the files '
+    'of `jobs_with_rows`, and creates the part if necessary. `kinds` lists the kinds of identifier that `identifier` '
+    'may be. A new part is matched if exactly one job fits.';
 
-CREATE OR REPLACE FUNCTION part_as_matched(of_answer uuid, label text, jobs uuid[], matched_by text, why_unmatched text)
+CREATE OR REPLACE FUNCTION find_or_add_part(of_answer uuid, grouping_key text, jobs uuid[], matched_by text, why_unmatched text)
 RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
-    part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = of_answer AND grouped_by = label);
+    part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = of_answer AND grouped_by = grouping_key);
 BEGIN
     IF part IS NULL THEN
         INSERT INTO public.answer_parts (answer_id, number, grouped_by, fitting_jobs, job_id, tied_by, why_untied)
         VALUES (
             of_answer, (SELECT coalesce(max(number), 0) + 1 FROM public.answer_parts WHERE answer_id = of_answer),
-            label, jobs[:10], CASE WHEN matched_by IS NOT NULL THEN jobs[1] END, matched_by, why_unmatched
+            grouping_key, jobs[:10], CASE WHEN matched_by IS NOT NULL THEN jobs[1] END, matched_by, why_unmatched
         )
         RETURNING id
         INTO part;
     END IF;
     RETURN part;
 END $$;
-REVOKE ALL ON FUNCTION part_as_matched FROM PUBLIC;
-COMMENT ON FUNCTION part_as_matched IS
-    'Returns the id of the part with the grouping key `label`, and creates it if necessary. This is for findings that '
-    'the caller has already matched to the first of `jobs` (`matched_by`), or has left to a person (`why_unmatched`).';
+REVOKE ALL ON FUNCTION find_or_add_part FROM PUBLIC;
+COMMENT ON FUNCTION find_or_add_part IS
+    'Returns the id of the part with this `grouping_key`, and creates it if necessary. This is for findings that the '
+    'caller has already matched to the first of `jobs` (`matched_by`), or has left to a person (`why_unmatched`). The '
+    'part lists at most ten of the jobs as candidates.';
 
 CREATE OR REPLACE FUNCTION resolve_rows(of_answer uuid) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
 BEGIN
@@ -1070,9 +1409,10 @@ COMMENT ON FUNCTION resolve_rows IS
 CREATE OR REPLACE FUNCTION refresh_answer_status(of_answer uuid) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
     UPDATE public.answers
-    SET notices = words
-    FROM public.summarize_notices(of_answer) AS words
-    WHERE id = of_answer AND words IS NOT NULL;
+    SET notices = summary
+    FROM public.summarize_notices(of_answer) AS summary
+    WHERE id = of_answer AND summary IS NOT NULL;
+    -- `answer_differences` has what a changed reader has read differently (see rereading.sql).
     UPDATE public.answers
     SET needs_person = dismissed_at IS NULL
         AND (
@@ -1120,6 +1460,7 @@ BEGIN
     UPDATE public.answer_parts
     SET refused_at = clock_timestamp()
     WHERE answer_id = of_answer AND job_id IS NOT NULL AND refusals > 0 AND refused_at IS NULL;
+    -- The update changes nothing, but it locks a request that already exists, until this transaction ends.
     INSERT INTO public.pending_verdicts
     SELECT DISTINCT job_id FROM public.answer_parts WHERE answer_id = of_answer AND job_id IS NOT NULL ORDER BY job_id
     ON CONFLICT (job_id) DO UPDATE SET job_id = excluded.job_id;
@@ -1206,17 +1547,17 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     WITH dismissed AS (
         UPDATE answers AS earlier
         SET needs_person = false, dismissed_by = person, dismissed_because = reason, dismissed_at = clock_timestamp()
-        FROM answers AS named
-        WHERE named.tenant_id = tenant
-          AND named.id = of_answer
-          AND earlier.destination_id = named.destination_id
+        FROM answers AS chosen
+        WHERE chosen.tenant_id = tenant
+          AND chosen.id = of_answer
+          AND earlier.destination_id = chosen.destination_id
           AND earlier.needs_person
           AND earlier.id NOT IN (SELECT answer_id FROM unread_results)
           AND of_answer NOT IN (SELECT answer_id FROM unread_results)
           AND NOT has_undecided_mentions(earlier.id)
           AND NOT (SELECT has_undecided_mentions(of_answer))
-          AND earlier.listed_at < named.listed_at
-          AND earlier.listed_modified <= named.listed_modified
+          AND earlier.listed_at < chosen.listed_at
+          AND earlier.listed_modified <= chosen.listed_modified
         RETURNING 1
     )
     SELECT count(*)
@@ -1232,22 +1573,24 @@ CREATE OR REPLACE FUNCTION jobs_accepted_by_default(of_answer uuid) RETURNS uuid
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off AS $$
 DECLARE
-    terms jsonb := (SELECT rules FROM answers WHERE id = of_answer);
+    reader_rules jsonb := (SELECT rules FROM answers WHERE id = of_answer);
 BEGIN
     RETURN ARRAY(
         SELECT job_id
         FROM answer_parts AS part,
-             LATERAL (SELECT count(DISTINCT row_digest) FROM answer_rows WHERE part_id = part.id) AS named
+             LATERAL (SELECT count(DISTINCT row_digest) FROM answer_rows WHERE part_id = part.id) AS reported
         WHERE answer_id = of_answer AND job_id IS NOT NULL
         GROUP BY job_id
         HAVING NOT bool_or(file_result IS NOT DISTINCT FROM 'refused')
            AND bool_or(
-               terms ? 'accepts_by_silence'
-               OR coalesce(file_result IN ('accepted', 'partly_accepted'), (terms ->> 'accepts_unnamed_rows')::boolean)
+               reader_rules ? 'accepts_by_silence'
+               OR coalesce(
+                   file_result IN ('accepted', 'partly_accepted'), (reader_rules ->> 'accepts_unnamed_rows')::boolean
+               )
            )
            -- No row is accepted by default if the partner names or counts the result of every row.
            AND (
-               greatest(sum(named.count), sum(counted_accepted + refusals))
+               greatest(sum(reported.count), sum(counted_accepted + refusals))
                    >= (SELECT row_count FROM export_jobs WHERE id = job_id)
            ) IS NOT TRUE
     );
@@ -1261,7 +1604,7 @@ CREATE OR REPLACE FUNCTION rows_with_identifiers(answer answers, keys uuid[], la
 RETURNS TABLE (number bigint, job uuid, batch bigint, row_digest uuid)
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 DECLARE
-    defaulted uuid[] := jobs_accepted_by_default(answer.id);
+    accepted_by_default uuid[] := jobs_accepted_by_default(answer.id);
     matched uuid[] := ARRAY(SELECT job_id FROM answer_parts WHERE answer_id = answer.id AND job_id IS NOT NULL);
     -- Silence also accepts the files about which the reader has reported nothing at all.
     silent_since timestamptz := CASE
@@ -1270,24 +1613,24 @@ DECLARE
     END;
 BEGIN
     RETURN QUERY
-    WITH place AS MATERIALIZED (
-        SELECT asked.number, found.*
-        FROM unnest(keys, labels) WITH ORDINALITY AS asked (key, label, number),
+    WITH occurrence AS MATERIALIZED (
+        SELECT wanted.number, found.*
+        FROM unnest(keys, labels) WITH ORDINALITY AS wanted (key, label, number),
              LATERAL (
                  SELECT batch_id, position, NULL::bigint AS file, one.key
-                 FROM entries_of_row(asked.key) AS one
+                 FROM entries_of_row(wanted.key) AS one
                  UNION ALL
                  SELECT batch_id, position, file, NULL
-                 FROM uses_of_label(asked.label)
+                 FROM uses_of_label(wanted.label)
              ) AS found
     ),
     candidate AS MATERIALIZED (
-        SELECT row_batch.id AS batch_id, (one.job).id, labeled_file(one.job) AS file, one.positions,
+        SELECT row_batch.id AS batch_id, (one.job).id, file_hash_prefix(one.job) AS file, one.positions,
                (one.job).publish_intended_at AS sent_at
         FROM row_batches AS row_batch, jobs_with_batch(row_batch) AS one
-        WHERE row_batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place))
+        WHERE row_batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM occurrence))
           AND (
-              (one.job).id = ANY (defaulted)
+              (one.job).id = ANY (accepted_by_default)
               OR (
                   (one.job).id <> ALL (matched)
                   AND (one.job).publish_intended_at BETWEEN silent_since AND answer.listed_at
@@ -1296,12 +1639,13 @@ BEGIN
           )
     ),
     sent AS MATERIALIZED (
-        SELECT place.number, candidate.id, candidate.sent_at, place.batch_id, place.position, place.key
-        FROM place
+        SELECT occurrence.number, candidate.id, candidate.sent_at, occurrence.batch_id, occurrence.position,
+               occurrence.key
+        FROM occurrence
         JOIN candidate
-            ON candidate.batch_id = place.batch_id
-                AND place.position <@ candidate.positions
-                AND coalesce(place.file = candidate.file, true)
+            ON candidate.batch_id = occurrence.batch_id
+                AND occurrence.position <@ candidate.positions
+                AND coalesce(occurrence.file = candidate.file, true)
     ),
     -- A label gives only the row's position, so its key must be looked up. The ledger is indexed by chunks of 2^14
     -- positions. Each chunk that is needed is read once, and the window function copies the key to the label's row.
@@ -1321,10 +1665,11 @@ BEGIN
                  ) AS entry
         ) AS combined
     )
+    -- If a row was in several files, prefer one that the answer is matched to, and then the latest.
     SELECT DISTINCT ON (keyed.number, key) keyed.number, id, batch_id, key
     FROM keyed
     WHERE id IS NOT NULL AND key IS NOT NULL
-    ORDER BY keyed.number, key, id = ANY (defaulted) DESC, sent_at DESC;
+    ORDER BY keyed.number, key, id = ANY (accepted_by_default) DESC, sent_at DESC;
 END $$;
 REVOKE ALL ON FUNCTION rows_with_identifiers FROM PUBLIC;
 COMMENT ON FUNCTION rows_with_identifiers IS
@@ -1348,7 +1693,7 @@ COMMENT ON FUNCTION rows_with_findings IS
     'Returns the digests of the rows that an answer''s findings name for a job. For a label, it also returns the key '
     'digests of the rows that have the label.';
 
-CREATE OR REPLACE FUNCTION leave_undecided(answer answers, of_job uuid, keys uuid[], quoted text[]) RETURNS bigint
+CREATE OR REPLACE FUNCTION leave_undecided(answer answers, of_job uuid, keys uuid[], found_words text[]) RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
     -- A later answer may repeat a row that an earlier one has decided.
@@ -1357,8 +1702,8 @@ DECLARE
     last_number integer;
 BEGIN
     SELECT array_agg(key ORDER BY length(word), word), array_agg(word ORDER BY length(word), word)
-    INTO keys, quoted
-    FROM unnest(keys, quoted) AS one (key, word)
+    INTO keys, found_words
+    FROM unnest(keys, found_words) AS one (key, word)
     WHERE NOT EXISTS (SELECT FROM findings_about(key) WHERE result <> 'received' AND part_id = ANY (earlier) OFFSET 0);
     IF keys IS NULL THEN
         RETURN 0;
@@ -1366,22 +1711,23 @@ BEGIN
     -- The rows go into two parts. The part that is matched to the job, if there is one, keeps them undecided. A second,
     -- unmatched part makes the answer need attention.
     parts := ARRAY(SELECT id FROM answer_parts WHERE answer_id = answer.id AND job_id = of_job ORDER BY number LIMIT 1);
-    parts := parts || part_as_matched(answer.id, 'mentioned ' || of_job, ARRAY[of_job], NULL, 'mentioned');
+    parts := parts || find_or_add_part(answer.id, 'mentioned ' || of_job, ARRAY[of_job], NULL, 'mentioned');
     last_number := greatest(
         0,
         (SELECT max(number) FROM answer_rows WHERE part_id = parts[1]),
         (SELECT max(number) FROM answer_notices WHERE part_id = parts[1])
     );
     INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words)
-    SELECT part, last_number + place, false, key, 'received', 'mentioned without a result', ARRAY[word]
-    FROM unnest(parts) AS part, unnest(keys, quoted) WITH ORDINALITY AS one (key, word, place);
+    SELECT part, last_number + ordinal, false, key, 'received', 'mentioned without a result', ARRAY[word]
+    FROM unnest(parts) AS part, unnest(keys, found_words) WITH ORDINALITY AS one (key, word, ordinal);
     UPDATE answer_parts SET named_rows = named_rows + cardinality(keys) WHERE id = ANY (parts);
     RETURN cardinality(keys);
 END $$;
 REVOKE ALL ON FUNCTION leave_undecided FROM PUBLIC;
 COMMENT ON FUNCTION leave_undecided IS
-    'Records that an answer mentions rows of a job without a result. `keys` has their digests, and `quoted` the words '
-    'that were found in the text. Skips rows that an earlier answer has decided, and returns the number of the others.';
+    'Records that an answer mentions rows of a job without a result. `keys` has their digests, and `found_words` the '
+    'words that were found in the text. Skips rows that an earlier answer has decided, and returns the number of the '
+    'others.';
 
 CREATE OR REPLACE FUNCTION note_mentions(
     of_answer uuid, token uuid, words text[], keys uuid[], labels uuid[], are_certain boolean[], searched_bytes bigint,
@@ -1391,7 +1737,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 SET jit = off AS $$
 DECLARE
     answer answers;
-    file record;
+    in_text record;
     job export_jobs;
     unreported record;
     undecided bigint := 0;
@@ -1400,7 +1746,7 @@ BEGIN
     IF NOT FOUND THEN
         RETURN 0;
     END IF;
-    FOR file IN
+    FOR in_text IN
         SELECT identified.job, array_agg(DISTINCT batch) AS batches, array_agg(row_digest) AS digests,
                array_agg(CASE WHEN is_certain THEN word END) AS certain_words
         FROM rows_with_identifiers(answer, keys, labels) AS identified
@@ -1410,7 +1756,7 @@ BEGIN
         HAVING bool_or(is_certain AND identified.job IS NOT NULL)
         ORDER BY identified.job
     LOOP
-        SELECT * INTO job FROM export_jobs WHERE id = file.job;
+        SELECT * INTO job FROM export_jobs WHERE id = in_text.job;
         -- Compare three lists of rows: those in the text, those with findings, and those in the file. Grouping does
         -- that in one pass, whatever the planner estimates of their sizes.
         SELECT count(*) AS in_file, count(*) FILTER (WHERE is_mentioned) AS mentioned,
@@ -1420,14 +1766,14 @@ BEGIN
         FROM (
             SELECT digest, bool_or(list = 'text') AS is_mentioned, min(word) AS word
             FROM (
-                SELECT 'text' AS list, * FROM unnest(file.digests, file.certain_words) AS one (digest, word)
+                SELECT 'text' AS list, * FROM unnest(in_text.digests, in_text.certain_words) AS one (digest, word)
                 UNION ALL
                 SELECT 'findings', rows_with_findings(of_answer, job), NULL
                 UNION ALL
                 SELECT 'file', entry.key, NULL
                 FROM rows_in_file_of(job) AS one
                 JOIN row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions
-                WHERE one.batch_id = ANY (file.batches)
+                WHERE one.batch_id = ANY (in_text.batches)
             ) AS listed
             GROUP BY digest
             HAVING NOT bool_or(list = 'findings')
@@ -1456,12 +1802,15 @@ COMMENT ON FUNCTION note_mentions IS
     'Takes the words of an answer that its reader has not reported, leaves the rows that they identify undecided, and '
     'returns how many those are. `keys` and `labels` have the words'' digests. A word leaves a row undecided only if '
     '`are_certain` is true for it. The others only help to recognize an answer that lists every row. The words come '
-    'from the first `searched_bytes` of a text of `all_bytes`.';
+    'from the first `searched_bytes` of a text of `all_bytes`. It does nothing unless `token` is that of the reading '
+    'in progress (see reading.sql).';
 GRANT EXECUTE ON FUNCTION note_mentions TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION summarize_notices(of_answer uuid) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
+        -- For example: "2 notices (C01, C02) about the delivery pay-7". The codes are the partner's text, so each is
+        -- cut to 40 characters and their list to 100.
         SELECT CASE count(*) WHEN 1 THEN 'a notice' ELSE to_char(count(*), 'FM999,999,999') || ' notices' END || ' ('
             || left(string_agg(DISTINCT left(notice.code, 40), ', '), 100) || ')'
             || CASE count(DISTINCT key)
@@ -1485,14 +1834,14 @@ COMMENT ON FUNCTION summarize_notices IS
 CREATE OR REPLACE FUNCTION notices_about(of_job uuid, OUT total bigint, OUT open_answer uuid)
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    SELECT sum(own.count),
+    SELECT sum(of_part.count),
            (
                array_agg(answer_id ORDER BY listed_at)
                    FILTER (WHERE (SELECT needs_person FROM answers WHERE id = answer_id))
            )[1]
     INTO total, open_answer
-    FROM parts_of_job(of_job), LATERAL (SELECT count(*) FROM answer_notices WHERE part_id = (part).id) AS own
-    WHERE own.count > 0;
+    FROM parts_of_job(of_job), LATERAL (SELECT count(*) FROM answer_notices WHERE part_id = (part).id) AS of_part
+    WHERE of_part.count > 0;
 END $$;
 REVOKE ALL ON FUNCTION notices_about FROM PUBLIC;
 COMMENT ON FUNCTION notices_about IS
@@ -1529,7 +1878,9 @@ BEGIN
     SELECT public.reader_key(reader) || known.former_keys, make_interval(secs => (reader ->> 'period_seconds')::float8),
            make_interval(secs => (reader ->> 'every_seconds')::float8), reader ? 'accepts_by_silence',
            count(*) OVER () = 1,
-           row_number() OVER (ORDER BY reader ? 'accepts_by_silence', reader -> 'period_seconds' DESC, place DESC) = 1,
+           row_number() OVER (
+               ORDER BY reader ? 'accepts_by_silence', reader -> 'period_seconds' DESC, ordinal DESC
+           ) = 1,
            known.added_at,
            coalesce(
                known.added_at,
@@ -1539,7 +1890,7 @@ BEGIN
            coalesce(known.silent_for, '{}')
     FROM public.answer_readers_in(
         (SELECT rules FROM public.destinations WHERE id = destination)
-    ) WITH ORDINALITY AS own (reader, place)
+    ) WITH ORDINALITY AS configured (reader, ordinal)
     LEFT JOIN public.answer_readers AS known
         ON known.destination_id = destination AND known.key = public.reader_key(reader);
 END $$;
@@ -1548,7 +1899,9 @@ COMMENT ON FUNCTION active_readers IS
     'Returns the readers of a destination''s active version. `keys` has the reader''s current key, followed by its '
     'former ones. `every` is its polling interval. `is_silent`: it treats silence as acceptance. `must_decide` is true '
     'for the one reader whose answer must accept or refuse the file: the one with the longest period, preferring those '
-    'that expect an answer. For the others, "received" is enough.';
+    'that expect an answer. For the others, "received" is enough. `is_alone`: it is the only reader. `added_at` is set '
+    'if it was added beside existing readers, and `began_at` is that time, or else when polling began. `silent_for` '
+    'has the sending times of the files for which silence counts as acceptance (see silence.sql).';
 GRANT EXECUTE ON FUNCTION active_readers TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION sync_readers() RETURNS trigger
@@ -1558,10 +1911,12 @@ DECLARE
     new_keys text[] := ARRAY(SELECT reader_key(one) FROM answer_readers_in(NEW.rules) AS one);
     gone jsonb[] := ARRAY(SELECT one FROM answer_readers_in(OLD.rules) AS one WHERE reader_key(one) <> ALL (new_keys));
     has_added boolean := false;
-    arrived jsonb;
+    new_reader jsonb;
     former jsonb;
 BEGIN
-    FOR arrived IN
+    -- Go through the readers with a new key. Those that have the plugin of a removed reader come first, so that no
+    -- other is taken for its successor. A destination's first readers need no row.
+    FOR new_reader IN
         SELECT one FROM answer_readers_in(NEW.rules) AS one WHERE old_keys <> '{}' AND reader_key(one) <> ALL (old_keys)
         ORDER BY EXISTS (SELECT FROM unnest(gone) AS other WHERE other -> 'reader' = one -> 'reader') DESC
     LOOP
@@ -1570,22 +1925,23 @@ BEGIN
         former := (
             SELECT one
             FROM unnest(gone) AS one
-            WHERE one -> 'reader' = arrived -> 'reader'
-               OR one -> 'name' = arrived -> 'name'
+            WHERE one -> 'reader' = new_reader -> 'reader'
+               OR one -> 'name' = new_reader -> 'name'
                OR cardinality(new_keys) = 1
-            ORDER BY one -> 'reader' = arrived -> 'reader' DESC LIMIT 1
+            ORDER BY one -> 'reader' = new_reader -> 'reader' DESC LIMIT 1
         );
         gone := array_remove(gone, former);
         has_added := has_added OR former IS NULL;
         -- `silent_for` is not carried over, because the reader may have been reading the wrong files.
         INSERT INTO answer_readers (destination_id, key, former_keys, added_at)
-        SELECT NEW.id, reader_key(arrived), array_remove(reader_key(former) || known.former_keys, NULL),
+        SELECT NEW.id, reader_key(new_reader), array_remove(reader_key(former) || known.former_keys, NULL),
                CASE WHEN former IS NULL THEN clock_timestamp() ELSE known.added_at END
         FROM (SELECT) AS always
         LEFT JOIN answer_readers AS known ON known.destination_id = NEW.id AND known.key = reader_key(former)
         ON CONFLICT DO NOTHING;
     END LOOP;
     DELETE FROM answer_readers WHERE destination_id = NEW.id AND key <> ALL (new_keys);
+    -- Due times may have changed, so mark_overdue_answers must start again from the beginning.
     UPDATE answer_folders
     SET overdue_noted_until = NULL
     WHERE destination_id = NEW.id AND overdue_noted_until IS NOT NULL;
@@ -1608,6 +1964,7 @@ BEGIN
           (outcome = 'other_kind' AND cardinality(new_keys) > 1)
           OR (has_added AND outcome = 'unreadable' AND dismissed_by <> 'Waybill')
       )
+      -- Leave out those that a person has replaced with a readable answer.
       AND id NOT IN (
           SELECT stands_for FROM answers WHERE destination_id = NEW.id AND outcome = 'read' AND stands_for IS NOT NULL
       )
@@ -1638,6 +1995,7 @@ BEGIN
            CASE
                -- No answer is expected to a refused file, or from a reader that was added after the file was sent.
                WHEN verdict.result = 'refused' OR sent.at < reader.added_at THEN false
+               -- A reader that accepts by silence expects an answer only for rows that were reported as pending.
                WHEN reader.is_silent THEN reader.must_decide AND (verdict.pending_rows > 0) IS TRUE
                WHEN reader.must_decide AND (verdict.result <> 'received' AND verdict.pending_rows = 0) IS NOT TRUE
                    THEN true
@@ -1683,12 +2041,13 @@ REVOKE ALL ON FUNCTION answer_waits FROM PUBLIC;
 COMMENT ON FUNCTION answer_waits IS
     'Returns one row for each reader and sent file, which says whether the reader still lacks its answer to the file. '
     'It covers the job `of_job`, or, if that is null, each file whose period ends between `ends_after` and '
-    '`ends_before`.';
+    '`ends_before`. The other columns are the job, the time of its cutoff 2, and the reader''s values from '
+    'active_readers.';
 GRANT EXECUTE ON FUNCTION answer_waits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION claim_answer_folder(
-    served uuid[], digests text[], new_token uuid, lease interval, OUT destination uuid, OUT was_requested boolean
+    served uuid[], rules_digests text[], new_token uuid, lease interval, OUT destination uuid, OUT was_requested boolean
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
@@ -1703,14 +2062,18 @@ BEGIN
     ON CONFLICT DO NOTHING;
     SELECT folder.destination_id, coalesce(requested_at > tried_at, requested_at IS NOT NULL)
     INTO destination, was_requested
-    FROM unnest(served, digests) AS own (id, digest)
+    FROM unnest(served, rules_digests) AS offered (id, digest)
     JOIN destinations
-        ON destinations.id = own.id
-            AND rules #>> '{answers,digest}' = own.digest
-            AND (enabled OR is_retired(own.id) OR disabled_by_recovery(own.id) IS NOT NULL)
+        ON destinations.id = offered.id
+            AND rules #>> '{answers,digest}' = offered.digest
+            -- Files that were already sent are still answered after a retirement or a restore. `attention_since` is set
+            -- while a person has to fix something, such as a refused credential.
+            AND (enabled OR is_retired(offered.id) OR disabled_by_recovery(offered.id) IS NOT NULL)
             AND attention_since IS NULL
-    JOIN answer_folders AS folder ON folder.destination_id = own.id
+    JOIN answer_folders AS folder ON folder.destination_id = offered.id
     WHERE coalesce(expires_at < clock_timestamp(), true)
+      -- A round is due if there was none yet (`tried_at` is when the last one began), if a person has asked for one, or
+      -- if the destination has changed.
       AND (
           tried_at IS NULL
           OR requested_at > tried_at
@@ -1718,7 +2081,7 @@ BEGIN
           -- An API's reply to a commit is already stored, and is read without delay.
           OR EXISTS (
               SELECT FROM answers
-              WHERE destination_id = own.id
+              WHERE destination_id = offered.id
                 AND read_at IS NULL
                 AND reading IS NULL
                 AND about_job IS NOT NULL
@@ -1729,16 +2092,16 @@ BEGIN
           OR CASE
               WHEN due_at > tried_at AND due_at < clock_timestamp()
                   THEN due_at < clock_timestamp() - interval '30 seconds'
-                      OR NOT EXISTS (SELECT FROM export_jobs WHERE destination_id = own.id AND status = 'Queued')
+                      OR NOT EXISTS (SELECT FROM export_jobs WHERE destination_id = offered.id AND status = 'Queued')
               -- Otherwise poll at each reader's interval while a recent file may be answered, or else hourly.
               ELSE EXISTS (
-                  SELECT FROM active_readers(own.id) AS reader
+                  SELECT FROM active_readers(offered.id) AS reader
                   WHERE tried_at < clock_timestamp() - reader.every
                     AND (
                         tried_at < clock_timestamp() - interval '1 hour'
                         OR EXISTS (
                             SELECT FROM quotes
-                            WHERE destination_id = own.id
+                            WHERE destination_id = offered.id
                               AND kind = 'key'
                               -- Silence counts only after a listing that follows the end of the period. That period
                               -- begins at the publish, a little after `authorized_at`, hence the margin.
@@ -1765,9 +2128,9 @@ END $$;
 REVOKE ALL ON FUNCTION claim_answer_folder FROM PUBLIC;
 COMMENT ON FUNCTION claim_answer_folder IS
     'Claims one destination at which a round is due, and returns it, or null if there is none. `served` lists the '
-    'caller''s destinations, and `digests` the digest of its answer rules for each, which must be that of the active '
-    'version. `was_requested` says that a person asked for the round. While no answer is expected, a round is due once '
-    'an hour.';
+    'caller''s destinations, and `rules_digests` the digest of its answer rules for each, which must be that of the '
+    'active version. `was_requested` says that a person asked for the round. While no answer is expected, a round is '
+    'due once an hour.';
 GRANT EXECUTE ON FUNCTION claim_answer_folder TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION skip_old_answers(destination uuid, names text[], sizes bigint[], times bigint[])
@@ -1781,6 +2144,7 @@ DECLARE
         ORDER BY created_at LIMIT 1
     );
 BEGIN
+    -- Skip nothing if a restore or failover has lost data, because the first jobs may be among what was lost.
     IF EXISTS (
         SELECT FROM answer_folders
         WHERE destination_id = destination
@@ -1800,7 +2164,7 @@ BEGIN
         FROM destinations, unnest(names, sizes, times) AS file (name, bytes, modified)
         -- If nothing was sent yet, every file is old. Otherwise only modification times can tell, but a server's clock
         -- may be wrong, and some servers give all files the same early date. So the times are trusted only for a
-        -- backlog of more than 100 files.
+        -- backlog of more than 100 files, only from 2010 on, and with a margin of one day.
         WHERE id = destination
           AND (
               first_job IS NULL
@@ -1817,8 +2181,8 @@ END $$;
 REVOKE ALL ON FUNCTION skip_old_answers FROM PUBLIC;
 COMMENT ON FUNCTION skip_old_answers IS
     'At a reader''s first listing, stores the files that predate our first delivery as dismissed answers, so that they '
-    'are never fetched. The arrays describe the listed files. Returns the creation time of the destination''s first '
-    'job that passed cutoff 2.';
+    'are never fetched. The arrays have the name, size and modification time (in Unix seconds) of each listed file. '
+    'Returns the creation time of the destination''s first job that passed cutoff 2.';
 GRANT EXECUTE ON FUNCTION skip_old_answers TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION request_answers(tenant uuid, destination uuid) RETURNS boolean
@@ -1854,8 +2218,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION begin_reading FROM PUBLIC;
 COMMENT ON FUNCTION begin_reading IS
-    'Begins a reading under `token`, and discards any unfinished reading of the answer. Returns false in recovery '
-    'mode, or if the answer was already read successfully. Such an answer is read again only through queue_rereading.';
+    'Begins a reading under `token` with the reader''s settings `with_rules`, and discards any unfinished reading of '
+    'the answer. Returns false in recovery mode, or if the answer was already read successfully. Such an answer is '
+    'read again only through queue_rereading.';
 GRANT EXECUTE ON FUNCTION begin_reading TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION discard_findings(of_answer uuid) RETURNS void LANGUAGE plpgsql AS $$
@@ -1875,9 +2240,10 @@ DECLARE
     kinds text[];
     unquoted uuid[];
     jobs_by_row jsonb;
+    -- The id of each finding's part, indexed by the finding's number.
     part_of bigint[] := array_fill(0::bigint, ARRAY[cardinality(findings)], ARRAY[coalesce(findings[1].number, 1)]);
     found_part bigint;
-    place integer;
+    finding_number integer;
     grouped record;
 BEGIN
     SELECT * INTO answer FROM answers WHERE id = of_answer AND reading = token AND read_at IS NULL FOR NO KEY UPDATE;
@@ -1886,7 +2252,8 @@ BEGIN
     END IF;
     -- The kinds of identifiers that the reader's rules allow for matching.
     kinds := ARRAY(SELECT jsonb_array_elements_text(answer.rules -> 'tie_by') WHERE answer.about_job IS NULL);
-    -- A finding that names a row but no delivery is matched through the jobs whose files had that row.
+    -- A finding that names a row but no delivery is matched through the jobs whose files had that row. With
+    -- `quotes_labels`, the partner names rows by their labels instead of their keys.
     unquoted := ARRAY(
         SELECT digest
         FROM unnest(findings)
@@ -1920,7 +2287,7 @@ BEGIN
     LOOP
         found_part := CASE
             WHEN grouped.label IS NOT NULL
-                THEN part_as_matched(
+                THEN find_or_add_part(
                     of_answer, grouped.label, grouped.fitting_jobs, grouped.tied_by, grouped.why_untied
                 )
             ELSE find_or_match_part(
@@ -1928,8 +2295,8 @@ BEGIN
                 grouped.jobs::uuid[]
             )
         END;
-        FOREACH place IN ARRAY grouped.numbers LOOP
-            part_of[place] := found_part;
+        FOREACH finding_number IN ARRAY grouped.numbers LOOP
+            part_of[finding_number] := found_part;
         END LOOP;
     END LOOP;
     -- Store the findings, and add their counts and their worst result for the whole file to each part.
@@ -1989,6 +2356,8 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     WHERE answer_id = (
         SELECT id FROM answers WHERE id = of_answer AND reading = token AND read_at IS NULL FOR NO KEY UPDATE
     )
+      -- Findings join the part that has their `grouped_by`, so changing it closes the part. The part 'unclear' has the
+      -- records that the reader did not understand. It keeps that value, which marks the whole answer as incomplete.
       AND grouped_by NOT IN ('ended ' || number, 'unclear')
 $$;
 REVOKE ALL ON FUNCTION end_report FROM PUBLIC;
@@ -1998,18 +2367,19 @@ COMMENT ON FUNCTION end_report IS
 GRANT EXECUTE ON FUNCTION end_report TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION finish_reading(
-    of_answer uuid, token uuid, ended_as text, why text, digest bytea, signer text, decrypted boolean
+    of_answer uuid, token uuid, ended_as text, why text, reader_sha256 bytea, signer text, decrypted boolean
 ) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     answer answers;
-    needed_person boolean := (
+    -- An answer that already needed attention for the same reason is not announced again.
+    is_already_known boolean := (
         SELECT needs_person AND problem IS NOT DISTINCT FROM why FROM answers WHERE id = of_answer
     );
 BEGIN
     UPDATE answers
-    SET read_at = clock_timestamp(), outcome = ended_as, problem = why, reader_digest = digest, signed_by = signer,
-        was_encrypted = decrypted
+    SET read_at = clock_timestamp(), outcome = ended_as, problem = why, reader_digest = reader_sha256,
+        signed_by = signer, was_encrypted = decrypted
     WHERE id = of_answer AND reading = token AND read_at IS NULL
     RETURNING * INTO answer;
     IF NOT FOUND THEN
@@ -2030,13 +2400,15 @@ BEGIN
     IF answer.rereads IS NULL THEN
         PERFORM refresh_answer_status(of_answer);
     ELSE
+        -- From here on, work on the original answer. It is announced only if the second reading differs.
         of_answer := answer.rereads;
-        needed_person := NOT replace_reading(answer);
+        is_already_known := NOT replace_reading(answer);
     END IF;
     -- If the reader was changed during this reading, the answer is read again with the new one.
     PERFORM queue_rereading(of_answer)
     FROM destinations
     WHERE id = answer.destination_id AND rules #>> '{answers,digest}' <> answer.rules ->> 'digest';
+    -- In that case (`FOUND`), a file that the old reader did not regard as an answer becomes unread again.
     UPDATE answers
     SET read_at = NULL, outcome = NULL, reading = NULL
     WHERE id = of_answer AND outcome = 'other_kind' AND FOUND;
@@ -2045,17 +2417,17 @@ BEGIN
         jsonb_build_object('answer', id, 'answer_name', name, 'outcome', outcome)
     )
     FROM answers
-    WHERE id = of_answer AND needs_person AND NOT needed_person;
+    WHERE id = of_answer AND needs_person AND NOT is_already_known;
     RETURN true;
 END $$;
 REVOKE ALL ON FUNCTION finish_reading FROM PUBLIC;
 COMMENT ON FUNCTION finish_reading IS
     'Ends a reading with the outcome `ended_as`: read, unreadable (`why` gives the reason), or other_kind (the file is '
-    'not an answer). The findings count only if it is read. `digest` is the SHA-256 of the reader. Returns false if '
-    'another reading has begun.';
+    'not an answer). The findings count only if it is read. `reader_sha256` is the SHA-256 of the reader''s plugin, '
+    'and `signer` is the key whose signature on the answer was verified. Returns false if another reading has begun.';
 GRANT EXECUTE ON FUNCTION finish_reading TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION retire_incomplete_answer(incomplete uuid, whole uuid, reason text) RETURNS void
+CREATE OR REPLACE FUNCTION dismiss_incomplete_answer(incomplete uuid, whole uuid, reason text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT dismiss_answer(earlier.tenant_id, earlier.id, 'Waybill', reason)
     FROM answers AS earlier
@@ -2065,11 +2437,11 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
       AND later.id = whole
       AND later.outcome <> 'unreadable'
 $$;
-REVOKE ALL ON FUNCTION retire_incomplete_answer FROM PUBLIC;
-COMMENT ON FUNCTION retire_incomplete_answer IS
+REVOKE ALL ON FUNCTION dismiss_incomplete_answer FROM PUBLIC;
+COMMENT ON FUNCTION dismiss_incomplete_answer IS
     'Dismisses the unreadable answer `incomplete`, which was fetched while the partner was still writing it. The '
     'caller has checked that its content is a prefix of the answer `whole`.';
-GRANT EXECUTE ON FUNCTION retire_incomplete_answer TO waybill_worker;
+GRANT EXECUTE ON FUNCTION dismiss_incomplete_answer TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION queue_rereading(of_answer uuid) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -2110,7 +2482,7 @@ CREATE OR REPLACE FUNCTION identifiers_in(of_answer uuid) RETURNS TABLE (part an
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY
-    SELECT one, left(encode(sha256(convert_to(named.words, 'UTF8')), 'hex'), 32)::uuid
+    SELECT one, left(encode(sha256(convert_to(subject.words, 'UTF8')), 'hex'), 32)::uuid
     FROM answer_parts AS one,
          LATERAL (
              SELECT concat('quote ', quote)
@@ -2119,7 +2491,8 @@ BEGIN
              SELECT coalesce(words::text, row_digest::text)
              FROM answer_rows
              WHERE part_id = one.id AND quote IS NULL AND grouped_by NOT IN ('nothing', 'request')
-         ) AS named (words)
+         ) AS subject (words)
+    -- Parts that only list records which were not understood, skipped or not reported can never be matched.
     WHERE answer_id = of_answer AND (why_untied IN ('unclear', 'skipped', 'mentioned')) IS NOT TRUE;
 END $$;
 REVOKE ALL ON FUNCTION identifiers_in FROM PUBLIC;
@@ -2129,8 +2502,9 @@ COMMENT ON FUNCTION identifiers_in IS
 
 CREATE OR REPLACE FUNCTION inherit_matches(second answers) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    -- The reasons for leaving a part unmatched that depend on what was known at the time of the reading.
-    choices CONSTANT text[] := '{fits_several,repeated,after_loss}';
+    -- The reasons for leaving a part unmatched that depend on what was known at the time of the reading (see
+    -- doubt_about_match).
+    time_bound_reasons CONSTANT text[] := '{fits_several,repeated,after_loss}';
 BEGIN
     -- A new part can take over the earlier outcome if all its counterparts in the first reading agree on the job.
     WITH shared AS (
@@ -2143,6 +2517,7 @@ BEGIN
         SELECT new_part, min(old_part) AS old_part
         FROM shared, unnest(new_parts) AS new_part, unnest(old_parts) AS old_part
         GROUP BY new_part
+        -- concat turns null into an empty string, so that "no job" counts as a value too.
         HAVING count(DISTINCT (SELECT concat(job_id) FROM answer_parts WHERE id = old_part)) = 1
     )
     UPDATE answer_parts AS part
@@ -2153,7 +2528,12 @@ BEGIN
     FROM counterpart
     JOIN answer_parts AS earlier ON earlier.id = old_part
     WHERE part.id = new_part
-      AND coalesce(earlier.why_untied = ANY (choices), part.why_untied = ANY (choices), part.quote IS NOT NULL);
+      -- If the earlier part is unmatched, its reason decides, and otherwise that of the new part. If both are matched,
+      -- the earlier match is kept where the partner quotes an identifier for the delivery.
+      AND coalesce(
+          earlier.why_untied = ANY (time_bound_reasons), part.why_untied = ANY (time_bound_reasons),
+          part.quote IS NOT NULL
+      );
 
     -- Manual matches are stored by identifier, so that they survive a reading that lacks the identifier. A new part
     -- gets one if all its identifiers were matched to the same job.
@@ -2169,9 +2549,9 @@ BEGIN
     FROM (
         SELECT (part).id AS matched, (array_agg(job_id))[1] AS job, min(decided_by) AS person,
                min(decided_because) AS reason
-        FROM identifiers_in(second.id) AS named
+        FROM identifiers_in(second.id) AS subject
         LEFT JOIN LATERAL (
-            SELECT * FROM manual_matches WHERE answer_id = second.rereads AND identifier = named.identifier LIMIT 1
+            SELECT * FROM manual_matches WHERE answer_id = second.rereads AND identifier = subject.identifier LIMIT 1
         ) AS decided ON true
         GROUP BY 1
         HAVING count(job_id) = count(*) AND count(DISTINCT job_id) = 1
@@ -2187,6 +2567,7 @@ COMMENT ON FUNCTION inherit_matches IS
 CREATE OR REPLACE FUNCTION differences_of(second answers) RETURNS TABLE (job uuid, digest uuid, named_as text[], change jsonb)
 LANGUAGE plpgsql STABLE SET work_mem = '32MB' AS $$
 DECLARE
+    -- In the order of severity, so that `results -> (severity - 1)` turns a severity back into its result.
     results CONSTANT jsonb := '["received", "accepted", "partly_accepted", "refused"]';
 BEGIN
     RETURN QUERY
@@ -2244,7 +2625,8 @@ REVOKE ALL ON FUNCTION differences_of FROM PUBLIC;
 COMMENT ON FUNCTION differences_of IS
     'Compares a second reading with the first. Returns one row for each job whose file has a different result or '
     'counts, and one for each row whose result differs and that either reading names without accepting it. `digest` '
-    'and `named_as` identify the row, and `change` has the earlier and the later result.';
+    'and `named_as` identify the row, and `change` has the `kind` (file or row), and what the `earlier` and the '
+    '`later` reading say. That is a result for a row, and an object with the result and the counts for a file.';
 
 CREATE OR REPLACE FUNCTION record_differences(second answers) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
@@ -2254,6 +2636,7 @@ BEGIN
     FOR changed IN
         WITH difference AS MATERIALIZED (SELECT * FROM differences_of(second)),
         recorded AS (
+            -- `was_taken_again`: the first reading refused the row, and a later batch has taken it since.
             INSERT INTO answer_differences (answer_id, job_id, words, change)
             SELECT second.rereads, job, named_as,
                    change || jsonb_build_object(
@@ -2320,7 +2703,7 @@ BEGIN
         WHERE id = ANY (old_parts)
           AND refusals > 0
           AND coalesce(refused_at, (SELECT read_at FROM answers WHERE id = answer_id))
-              <= refusals_written_off_at(job_id)
+              <= refusals_written_off_until(job_id)
     );
     -- Refusals that the second reading merely repeats raise no new problem. They keep their original time, so that a
     -- write-off still covers them. Jobs with a new refusal are excluded, because record_differences has reset their
@@ -2345,11 +2728,13 @@ BEGIN
     WHERE part_id = ANY (old_parts) AND NOT (part_id = ANY (written_off) AND result = 'refused');
     DELETE FROM answer_parts AS part
     WHERE id = ANY (old_parts) AND NOT EXISTS (SELECT FROM answer_rows WHERE part_id = part.id OFFSET 0);
+    -- Reduce the written-off parts to their refused rows. The result 'received' decides nothing about the file.
     UPDATE answer_parts AS part
     SET grouped_by = 'written off ' || id, file_result = 'received', file_code = NULL, file_reason = NULL,
         counted_rows = NULL, counted_accepted = NULL, counted_pending = NULL, counted_refused = NULL,
         (named_rows, refusals) = (SELECT count(*), count(*) FROM answer_rows WHERE part_id = part.id)
     WHERE id = ANY (written_off);
+    -- Move the new parts to the original answer, numbered after those that were kept.
     last_number := (SELECT coalesce(max(number), 0) FROM answer_parts WHERE answer_id = second.rereads);
     UPDATE answer_parts SET answer_id = second.rereads, number = number + last_number WHERE answer_id = second.id;
     UPDATE answers
@@ -2391,9 +2776,12 @@ BEGIN
         -- with.
         NULL;
     ELSIF second.outcome = 'read' THEN
+        -- Labels can be resolved only in matched parts, so resolve them again for the parts that inherit a match.
         PERFORM resolve_rows(second.id), inherit_matches(second), resolve_rows(second.id);
         differs := record_differences(second);
         PERFORM replace_parts(second);
+    -- The changed reader could not read the answer. Report that once for each matched job, and once without a job if
+    -- there is none.
     ELSIF NOT EXISTS (SELECT FROM answer_differences WHERE answer_id = first.id AND change ->> 'kind' = 'unreadable')
     THEN
         INSERT INTO answer_differences (answer_id, job_id, change)
@@ -2415,7 +2803,8 @@ COMMENT ON FUNCTION replace_reading IS
     'first reading still counts, and the failure is stored as a difference. Returns true if there are new differences '
     'for a person to review.';
 
-CREATE OR REPLACE FUNCTION payments_named(of_answer uuid, digests uuid[], keys uuid[], quoted text[]) RETURNS TABLE (
+CREATE OR REPLACE FUNCTION payments_named(of_answer uuid, row_digests uuid[], extra_key_digests uuid[], file_identifiers text[])
+RETURNS TABLE (
     number bigint, job uuid, is_exact boolean, is_quoted boolean, was_refused boolean, amount text, currency text
 )
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
@@ -2424,30 +2813,34 @@ DECLARE
     seen_at timestamptz := (SELECT listed_at FROM answers WHERE id = of_answer);
 BEGIN
     RETURN QUERY
-    WITH place AS MATERIALIZED (
-        SELECT asked.number, asked.quote, found.*
-        FROM unnest(digests, keys, quoted) WITH ORDINALITY AS asked (digest, key, quote, number),
+    -- Find each record's rows in the ledger. Its digest is tried both as a key and as a label.
+    WITH occurrence AS MATERIALIZED (
+        SELECT wanted.number, wanted.quote, found.*
+        FROM unnest(row_digests, extra_key_digests, file_identifiers)
+                 WITH ORDINALITY AS wanted (digest, key, quote, number),
              LATERAL (
                  SELECT true AS is_exact, batch_id, position, NULL::bigint AS file, one.key
-                 FROM entries_of_row(asked.digest) AS one
+                 FROM entries_of_row(wanted.digest) AS one
                  UNION
                  SELECT true, batch_id, position, file, NULL
-                 FROM uses_of_label(asked.digest)
+                 FROM uses_of_label(wanted.digest)
                  UNION
                  SELECT false, batch_id, position, NULL, one.key
-                 FROM entries_of_row(asked.key) AS one
+                 FROM entries_of_row(wanted.key) AS one
              ) AS found
     ),
+    -- The jobs that had sent rows of those batches when the answer was first seen.
     candidate AS MATERIALIZED (
-        SELECT batch.id AS batch_id, (one.job).id, labeled_file(one.job) AS file, one.positions
+        SELECT batch.id AS batch_id, (one.job).id, file_hash_prefix(one.job) AS file, one.positions
         FROM row_batches AS batch, jobs_with_batch(batch) AS one
-        WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM place)) AND (one.job).publish_intended_at < seen_at
+        WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM occurrence))
+          AND (one.job).publish_intended_at < seen_at
     )
-    SELECT place.number - 1, candidate.id, place.is_exact,
-           bool_or(EXISTS (SELECT FROM quotes WHERE job_id = candidate.id AND quote = place.quote OFFSET 0)),
+    SELECT occurrence.number - 1, candidate.id, occurrence.is_exact,
+           bool_or(EXISTS (SELECT FROM quotes WHERE job_id = candidate.id AND quote = occurrence.quote OFFSET 0)),
            bool_or(
                EXISTS (
-                   SELECT FROM findings_about(place.key) AS reported,
+                   SELECT FROM findings_about(occurrence.key) AS reported,
                           LATERAL (SELECT * FROM answer_parts WHERE id = reported.part_id OFFSET 0) AS part
                    WHERE reported.result = 'refused'
                      AND part.job_id = candidate.id
@@ -2455,29 +2848,30 @@ BEGIN
                )
            ),
            sum(sent.amount)::text, nullif(min(sent.currency), '')
-    FROM place
+    FROM occurrence
     JOIN candidate
-        ON candidate.batch_id = place.batch_id
-            AND place.position <@ candidate.positions
-            AND coalesce(place.file = candidate.file, true)
+        ON candidate.batch_id = occurrence.batch_id
+            AND occurrence.position <@ candidate.positions
+            AND coalesce(occurrence.file = candidate.file, true)
     LEFT JOIN LATERAL (
-        SELECT * FROM row_amounts WHERE batch_id = place.batch_id AND position = place.position LIMIT 1
+        SELECT * FROM row_amounts WHERE batch_id = occurrence.batch_id AND position = occurrence.position LIMIT 1
     ) AS sent ON true
     GROUP BY 1, 2, 3
     ORDER BY 1, 2 DESC;
 END $$;
 REVOKE ALL ON FUNCTION payments_named FROM PUBLIC;
 COMMENT ON FUNCTION payments_named IS
-    'For each record of an answer, returns the payments with its identifiers that were sent before the answer was '
-    'seen. The arrays have one element for each record: the digest of the key or label that names its row, the digest '
-    'of a row key that it gives beside a label, and the file identifier that it quotes. `number` is the record''s '
-    'index, from 0. `is_exact`: the payment was found by `digests`, not by `keys`. `is_quoted`: the record also names '
-    'the payment''s file. `was_refused`: an earlier answer has refused or returned it. Rows of one file that share a '
-    'label are one payment.';
+    'For each record in an answer, such as an entry of a bank statement, returns the payments with its identifiers '
+    'that were sent before the answer was seen. The arrays have one element for each record: the digest of the key or '
+    'label that names its row, the digest of a row key that it gives beside a label, and the file identifier that it '
+    'quotes. `number` is the record''s index, from 0. `is_exact`: the payment was found by `row_digests`, not by '
+    '`extra_key_digests`. `is_quoted`: the record also names the payment''s file. `was_refused`: an earlier answer has '
+    'refused or returned it. Rows of one file that share a label are one payment.';
 GRANT EXECUTE ON FUNCTION payments_named TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION note_returns(answer answers) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
+    -- Lock the destination's ledgers, so that no build takes a row while it becomes a returned payment.
     PERFORM FROM row_records WHERE destination_id = answer.destination_id ORDER BY id FOR NO KEY UPDATE;
     UPDATE answer_parts
     SET returned_at = clock_timestamp()
@@ -2496,14 +2890,15 @@ COMMENT ON FUNCTION note_returns IS
     'Marks the matched parts of an answer that refuse rows as returns. Also sets `has_returns` on the batches of their '
     'files, so that builds need to search only those batches for returned rows.';
 
-CREATE OR REPLACE FUNCTION note_silence(destination uuid, round uuid, digest text) RETURNS void
+CREATE OR REPLACE FUNCTION note_silence(destination uuid, round_token uuid, rules_digest text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     round_began timestamptz := (
-        SELECT tried_at FROM answer_folders WHERE destination_id = destination AND token = round
+        SELECT tried_at FROM answer_folders WHERE destination_id = destination AND token = round_token
     );
     -- Silence does not count for files sent before the last restore or failover that lost data. Their refusal may have
-    -- been lost with it, and may be gone from the partner's folder.
+    -- been lost with it, and may be gone from the partner's folder. Asking about the microsecond before an accepted
+    -- loss makes was_lost_since consider that loss itself.
     last_loss timestamptz := (
         SELECT max(recorded_at)
         FROM accepted_losses
@@ -2513,13 +2908,15 @@ BEGIN
     -- Block changes of the rules. If a longer period committed meanwhile, sync_readers could not take back the range
     -- that this round adds.
     PERFORM FROM destinations WHERE id = destination FOR SHARE;
+    -- `keys[1]` is the reader's current key. The range begins one period before the reader did (`began_at`), because
+    -- the period of a file sent since then had not ended when polling began.
     INSERT INTO answer_readers AS known (destination_id, key, silent_for)
     SELECT destination, keys[1], tstzmultirange(tstzrange(since, round_began - period))
     FROM active_readers(destination), greatest(began_at - period, last_loss) AS since
     WHERE is_silent
       AND since < round_began - period
       AND NOT installation_in_recovery_mode()
-      AND EXISTS (SELECT FROM destinations WHERE id = destination AND rules #>> '{answers,digest}' = digest)
+      AND EXISTS (SELECT FROM destinations WHERE id = destination AND rules #>> '{answers,digest}' = rules_digest)
       AND NOT EXISTS (
           SELECT FROM answers
           WHERE destination_id = destination
@@ -2535,8 +2932,8 @@ END $$;
 REVOKE ALL ON FUNCTION note_silence FROM PUBLIC;
 COMMENT ON FUNCTION note_silence IS
     'Called after a round that has fetched every answer. Lets silence count for the files whose period had ended when '
-    'the round began, unless an answer is unread, unreadable or unmatched. `round` is the round''s token, and `digest` '
-    'identifies the answer rules that it used.';
+    'the round began, unless an answer is unread, unreadable or unmatched. `round_token` is the round''s token, and '
+    '`rules_digest` identifies the answer rules that it used.';
 GRANT EXECUTE ON FUNCTION note_silence TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION silence_about(of_job uuid) RETURNS jsonb
@@ -2551,6 +2948,10 @@ BEGIN
            bool_or(lacks_answer) AS lacks_answer
     INTO waits
     FROM answer_waits(job.destination_id, of_job);
+    -- Silence accepts nothing if the partner may have refused rows that it has not named. That is so if it has both
+    -- refused and accepted the file (`is_disputed`), if its counts do not fit (`counts_disagree`), if it refuses a key
+    -- that the file did not have or leaves a group undecided (`has_unplaced_doubts`), or if it has refused a group of
+    -- rows, left rows pending, or accepted only some rows without saying which.
     IF waits.until IS NULL
        OR waits.lacks_answer
        OR job.status <> 'Completed'
@@ -2614,7 +3015,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION count_undecided_mentions FROM PUBLIC;
 COMMENT ON FUNCTION count_undecided_mentions IS
-    'Counts the rows in a part of mentions that neither another answer nor a person has decided.';
+    'Counts the rows in a part of mentions that neither another answer nor a person has decided. The count is 0 if the '
+    'job''s file cannot have arrived, if a person has recorded its acceptance, or if the partner has refused all of '
+    'it.';
 
 CREATE OR REPLACE FUNCTION has_undecided_mentions(of_answer uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -2655,7 +3058,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION unmatched_parts FROM PUBLIC;
 COMMENT ON FUNCTION unmatched_parts IS
-    'Returns the unmatched parts that may be about a job, from answers that nobody has dismissed.';
+    'Returns the unmatched parts that may be about a job, from answers that nobody has dismissed. A part of mentions '
+    'is left out once its rows are decided. `lists_returns`: the answer''s refusals are returned payments.';
 GRANT EXECUTE ON FUNCTION unmatched_parts TO waybill_api;
 
 CREATE OR REPLACE FUNCTION count_unmatched(
@@ -2677,7 +3081,7 @@ COMMENT ON FUNCTION count_unmatched IS
 GRANT EXECUTE ON FUNCTION count_unmatched TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION unmatched_records(of_job uuid) RETURNS TABLE (digest uuid, seen_at timestamptz, described jsonb)
+CREATE OR REPLACE FUNCTION unmatched_findings(of_job uuid) RETURNS TABLE (digest uuid, seen_at timestamptz, described jsonb)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off AS $$
 DECLARE
@@ -2706,15 +3110,18 @@ BEGIN
              WHERE (fitting.part).file_result = 'refused'
          ) AS reported;
 END $$;
-REVOKE ALL ON FUNCTION unmatched_records FROM PUBLIC;
-COMMENT ON FUNCTION unmatched_records IS
+REVOKE ALL ON FUNCTION unmatched_findings FROM PUBLIC;
+COMMENT ON FUNCTION unmatched_findings IS
     'Returns the findings, other than acceptances, of the unmatched parts that may be about a job, each with the '
-    'digest of its row''s key. A refusal of the whole file has no digest.';
-GRANT EXECUTE ON FUNCTION unmatched_records TO waybill_api;
+    'digest of its row''s key. In `described`, `code` and `reason` are the partner''s, `quoted` is its identifier for '
+    'the row or file, and `is_possible_return` marks a refusal in a list of returns. A refusal of the whole file has '
+    'no digest.';
+GRANT EXECUTE ON FUNCTION unmatched_findings TO waybill_api;
 
 CREATE OR REPLACE FUNCTION unknown_refused_rows(of_job uuid) RETURNS SETOF uuid
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
+    -- The job's verdict has this flag whenever such a refusal exists, so most jobs need no search.
     IF (SELECT has_unplaced_doubts FROM job_answers WHERE job_id = of_job) IS NOT TRUE THEN
         RETURN;
     END IF;
@@ -2723,12 +3130,13 @@ BEGIN
         SELECT FROM export_jobs AS job, rows_in_file_of(job) AS in_file
         WHERE job.id = of_job AND (SELECT true FROM row_entries WHERE batch_id = in_file.batch_id LIMIT 1)
     ) THEN
+        -- `record_id` is the ledger, and is null for a row that is not in the file.
         RETURN QUERY SELECT row_digest FROM refused_rows_in_ledger(of_job) WHERE record_id IS NULL;
     END IF;
 END $$;
 REVOKE ALL ON FUNCTION unknown_refused_rows FROM PUBLIC;
 COMMENT ON FUNCTION unknown_refused_rows IS
-    'The digests of the identifiers that a job''s answers refuse, although its file had no such row.';
+    'Returns the digests of the identifiers that a job''s answers refuse, although its file had no such row.';
 GRANT EXECUTE ON FUNCTION unknown_refused_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -2748,11 +3156,12 @@ DECLARE
     ignores_mentions boolean := public.was_accepted_by_hand(job.id);
 BEGIN
     RETURN QUERY
-    SELECT named.*, count(*)
+    SELECT history.*, count(*)
     FROM (
         SELECT
             CASE
                 WHEN bool_or(is_group) THEN 'group'
+                -- `place` is an index in `parts`. Without a ledger, every row is assumed to be in the file.
                 WHEN batches = '{}' OR bool_or(place IS NULL) THEN 'row'
                 ELSE 'unknown_row'
             END,
@@ -2779,16 +3188,16 @@ BEGIN
             WHERE one.batch_id = ANY (batches) AND EXISTS (SELECT FROM public.answer_rows WHERE part_id = ANY (parts))
         ) AS every_row
         GROUP BY row_digest
-    ) AS named
+    ) AS history
     WHERE num_nonnulls(refused, accepted, received) > 0
     GROUP BY 1, 2, 3, 4;
 END $$;
 REVOKE ALL ON FUNCTION tally_named_rows FROM PUBLIC;
 COMMENT ON FUNCTION tally_named_rows IS
     'Counts the rows and groups that `parts` name. They are grouped by kind, and by the index in `parts` (from 0) of '
-    'the first part that refuses them, the last that accepts them, and the last that reports them as received. The '
-    'kind is group, row, or unknown_row for a row that the job''s file did not have, which only the ledger of '
-    '`of_query` can show.';
+    'the first part that refuses them, the last that accepts them, and the last that reports them as received '
+    '(`last_receipt`). The kind is group, row, or unknown_row for a row that the job''s file did not have, which only '
+    'the ledger of `of_query` can show.';
 
 CREATE OR REPLACE FUNCTION count_refused_rows(
     of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint, OUT has_doubtful_labels boolean,
@@ -2797,6 +3206,8 @@ CREATE OR REPLACE FUNCTION count_refused_rows(
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off AS $$
 BEGIN
+    -- `is_current` means that the row still counts as sent by this file. A row that was written off singly counts as
+    -- sent by a batch of the kind 'skip'. Under send = "all" (not filters_sent_rows), no row is sent again singly.
     WITH undecided_or_retried AS (
         SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed AND filters_sent_rows(record_id)) AS waiting,
                count(*) FILTER (WHERE NOT is_current AND filters_sent_rows(record_id)) AS retried,
@@ -2853,8 +3264,11 @@ DECLARE
     sent export_jobs;
 BEGIN
     FOR job IN SELECT job_id FROM pending_verdicts ORDER BY job_id FOR UPDATE SKIP LOCKED LOOP
+        -- The seed 71 selects the lock on a job's verdict. A person's decision to send its rows again takes the same
+        -- lock.
         PERFORM pg_advisory_xact_lock(hashtextextended(job::text, 71));
         SELECT * INTO sent FROM export_jobs WHERE id = job;
+        -- `refusals` is null in a verdict that was stored before version 0.5.0.
         earlier := (
             SELECT to_jsonb(one) || jsonb_build_object('refusals', coalesce(refusals, refused_rows + refused_groups))
             FROM job_answers AS one
@@ -2863,7 +3277,8 @@ BEGIN
         WITH report AS (
             SELECT (part).id, dense_rank() OVER (ORDER BY listed_at) AS seen_at, (part).file_result,
                    coalesce(accepts_unnamed_rows, false) AS accepts_unnamed_rows, rules ->> 'query' AS query,
-                   rules ? 'reads_returns' AS lists_returns, named.*,
+                   rules ? 'reads_returns' AS lists_returns, row_counts.*,
+                   -- The part 'unclear' has the records that the reader did not understand.
                    EXISTS (
                        SELECT FROM answer_parts WHERE answer_id = matched.answer_id AND grouped_by = 'unclear'
                    ) AS is_incomplete,
@@ -2884,7 +3299,7 @@ BEGIN
                              AS names_pending
                      FROM answer_rows
                      WHERE part_id = (part).id AND result <> 'accepted'
-                 ) AS named
+                 ) AS row_counts
         )
         SELECT jsonb_build_object(
             'rows', sent.row_count,
@@ -2904,7 +3319,9 @@ END $$;
 REVOKE ALL ON FUNCTION facts_for_verdicts FROM PUBLIC;
 COMMENT ON FUNCTION facts_for_verdicts IS
     'For each job in `pending_verdicts`, returns its current verdict (`earlier`) and what its answers say (`facts`). '
-    'It locks the jobs'' verdicts, so that the facts stay valid until the transaction ends.';
+    '`facts` has the file''s number of `rows`, `is_replacement`, `reports` (what each part says, oldest first), and '
+    '`named` (the result of tally_named_rows). AnswerFacts in host/rules describes the keys. It locks the jobs'' '
+    'verdicts, so that the facts stay valid until the transaction ends.';
 GRANT EXECUTE ON FUNCTION facts_for_verdicts TO waybill_api, waybill_corrector, waybill_worker;
 
 CREATE OR REPLACE FUNCTION record_verdict(of_job uuid, verdict jsonb, change text) RETURNS void
@@ -2915,6 +3332,7 @@ DECLARE
     updated job_answers := jsonb_populate_record(earlier, verdict);
 BEGIN
     DELETE FROM pending_verdicts WHERE job_id = of_job;
+    -- An unchanged verdict needs no write, unless the job has lost all its answers and the verdict must be deleted.
     IF NOT FOUND OR (change = 'none' AND EXISTS (SELECT FROM parts_of_job(of_job))) THEN
         RETURN;
     ELSIF updated.disputed_rows > earlier.disputed_rows THEN
@@ -2944,9 +3362,10 @@ BEGIN
     updated.needs_look := earlier.result IS DISTINCT FROM updated.result OR earlier.needs_look;
     INSERT INTO job_answers SELECT (updated).*;
     IF change = 'raised' AND updated.result = 'partly_accepted' THEN
-        -- Clearing the state of a problem that is already open makes it be announced again.
+        -- Clearing the state of a problem that is already open makes it be announced again. `is_about_rows` would mean
+        -- that only owed rows had raised it.
         INSERT INTO problems (tenant_id, destination_id, delivery_key)
-        VALUES (job.tenant_id, job.destination_id, owed_key(job))
+        VALUES (job.tenant_id, job.destination_id, main_delivery_key(job))
         ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE
         SET raised_at = excluded.raised_at, state = NULL, is_about_rows = false;
     END IF;
@@ -2981,9 +3400,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION record_verdict FROM PUBLIC;
 COMMENT ON FUNCTION record_verdict IS
-    'Stores the host''s verdict on a job, and announces it. Does nothing unless the job is in `pending_verdicts`. '
-    '`change` compares the verdict with the earlier one: none, updated, or raised (the result changed, or more is '
-    'refused or disputed).';
+    'Stores the host''s verdict on a job, and announces it. Does nothing unless the job is in `pending_verdicts`. The '
+    'keys of `verdict` are columns of `job_answers`. `change` compares the verdict with the earlier one: none, '
+    'updated, or raised (the result changed, or more is refused or disputed).';
 GRANT EXECUTE ON FUNCTION record_verdict TO waybill_api, waybill_corrector, waybill_worker;
 
 CREATE OR REPLACE FUNCTION request_checks_after_answer() RETURNS void
@@ -2998,6 +3417,8 @@ BEGIN
         FOR UPDATE OF job_answers SKIP LOCKED
     ),
     requested AS (
+        -- An attempt has one row in `looks`. If its checks have ended, they are reopened for one more. Otherwise the
+        -- next one is only brought forward.
         INSERT INTO looks AS look (job_id, attempt_id, purpose, next_at, until)
         SELECT id, attempt_id, 'acknowledgment', clock_timestamp(), clock_timestamp() FROM ended WHERE purged_at IS NULL
         ON CONFLICT (job_id, attempt_id) DO UPDATE
@@ -3015,7 +3436,8 @@ END $$;
 REVOKE ALL ON FUNCTION request_checks_after_answer FROM PUBLIC;
 COMMENT ON FUNCTION request_checks_after_answer IS
     'Schedules a check of the partner''s server (a row of `looks`) for each job whose result has changed '
-    '(`job_answers.needs_look`). In that check, the reconciler weighs the new result as evidence.';
+    '(`job_answers.needs_look`). In that check, the reconciler weighs the new result as evidence. A call handles up to '
+    '1,000 jobs, and leaves those that are still Delivering for later.';
 GRANT EXECUTE ON FUNCTION request_checks_after_answer TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION is_partly_accepted(changed export_jobs) RETURNS boolean LANGUAGE plpgsql AS $$
@@ -3032,9 +3454,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION is_partly_accepted FROM PUBLIC;
 COMMENT ON FUNCTION is_partly_accepted IS
-    'True if the partner has partly accepted a file of this delivery, so that the job''s change must be skipped. The '
-    'callers ask before creating a replacement, before its publish fence, and before correcting a job to Failed, which '
-    'makes all its rows owed again. Each of those would send the accepted rows a second time.';
+    'True if the partner has partly accepted a file of this delivery, so that the insertion or update of the job''s '
+    'row, whose new values are `changed`, must be skipped. The callers ask before creating a replacement, before its '
+    'publish fence, and before correcting a job to Failed, which makes all its rows owed again. Each of those would '
+    'send the accepted rows a second time.';
 
 REVOKE EXECUTE ON FUNCTION guard_partly_accepted() FROM PUBLIC;
 CREATE OR REPLACE FUNCTION guard_partly_accepted() RETURNS trigger
@@ -3048,7 +3471,7 @@ END $$;
 REVOKE ALL ON FUNCTION guard_partly_accepted FROM PUBLIC;
 COMMENT ON FUNCTION guard_partly_accepted IS 'Skips the insertion of a job that would replace a partly accepted file.';
 
-CREATE OR REPLACE FUNCTION set_environment(wanted text, OUT environment text, OUT disabled integer)
+CREATE OR REPLACE FUNCTION set_environment(new_environment text, OUT environment text, OUT disabled integer)
 LANGUAGE plpgsql SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     former database_environment;
@@ -3059,15 +3482,18 @@ BEGIN
     SELECT * INTO former FROM database_environment;
     environment := former.name;
     disabled := 0;
-    IF former.name = wanted
+    -- `named_at` is when the environment was last set. A destination that was written since then shows that the
+    -- database is in use.
+    IF former.name = new_environment
        OR (NOT installation_in_recovery_mode() AND EXISTS (SELECT FROM destinations WHERE updated_at > former.named_at))
     THEN
         RETURN;
     END IF;
+    -- A database whose environment was never set counts as production.
     original := coalesce(former.name, 'production');
-    IF installation_in_recovery_mode() AND original <> wanted THEN
+    IF installation_in_recovery_mode() AND original <> new_environment THEN
         -- The id is appended to each name, which frees the name for a destination of the new environment even if the
-        -- copied destination still has open jobs.
+        -- copied destination still has open jobs. replace() keeps a copy of a copy from getting the id twice.
         WITH changed AS (
             UPDATE destinations
             SET enabled = false, name = format('%s (%s)', replace(name, format(' (%s)', id), ''), id)
@@ -3079,80 +3505,86 @@ BEGIN
         FROM changed;
         GET DIAGNOSTICS disabled = ROW_COUNT;
     END IF;
-    INSERT INTO database_environment (name) VALUES (wanted)
+    INSERT INTO database_environment (name) VALUES (new_environment)
     ON CONFLICT (only_row) DO UPDATE SET name = excluded.name, named_at = excluded.named_at;
     INSERT INTO audit (actor, action, target, detail, origin, outcome)
     VALUES (
-        session_user, 'database.environment', wanted,
+        session_user, 'database.environment', new_environment,
         jsonb_build_object('reason', 'it was ' || coalesce(former.name, 'not named')),
         format('%s, login %s', coalesce(host(inet_client_addr()), 'local socket'), session_user), 'Done'
     );
-    environment := wanted;
+    environment := new_environment;
 END $$;
 REVOKE ALL ON FUNCTION set_environment FROM PUBLIC;
 COMMENT ON FUNCTION set_environment IS
-    'Sets the database''s environment to wanted. It changes nothing if a destination was written since the environment '
-    'was last set, unless the database is in recovery mode. Returns the environment that the database has afterwards, '
-    'and the number of copied destinations that were disabled.';
+    'Sets the database''s environment to new_environment. It changes nothing if a destination was written since the '
+    'environment was last set, unless the database is in recovery mode. Returns the environment that the database has '
+    'afterwards, and the number of copied destinations that were disabled.';
 
-CREATE OR REPLACE FUNCTION acquire_login_lock(destination uuid, who uuid, presented bytea, seconds float8,
-                                OUT admitted boolean, OUT refused jsonb)
+CREATE OR REPLACE FUNCTION acquire_login_lock(
+    destination uuid, of_holder uuid, credential_digest bytea, seconds float8, OUT admitted boolean, OUT refused jsonb
+)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     account text := (SELECT lower(endpoint) FROM destinations WHERE id = destination);
 BEGIN
+    -- The second argument of hashtextextended is a seed that separates the kinds of advisory lock. With an endpoint, 2
+    -- is the lock for logins, and 1 the lock for limits (sql/jobs/limits.sql).
     PERFORM pg_advisory_xact_lock(hashtextextended(account, 2));
     -- A refusal applies for as long as its destination needs attention. It also applies for the first 15 seconds,
     -- because the host that was refused needs a moment to mark the destination.
     SELECT login.refusal
     INTO refused
-    FROM destinations AS member
-    JOIN logins AS login ON login.destination_id = member.id
-    WHERE lower(member.endpoint) = account
+    FROM destinations AS sibling
+    JOIN logins AS login ON login.destination_id = sibling.id
+    WHERE lower(sibling.endpoint) = account
       AND login.refusal IS NOT NULL
-      AND (member.id = destination OR login.credentials = presented)
-      AND (member.attention_since IS NOT NULL OR login.refused_at > clock_timestamp() - interval '15 seconds')
-    ORDER BY member.id = destination DESC LIMIT 1;
+      AND (sibling.id = destination OR login.credentials = credential_digest)
+      AND (sibling.attention_since IS NOT NULL OR login.refused_at > clock_timestamp() - interval '15 seconds')
+    ORDER BY sibling.id = destination DESC LIMIT 1;
     admitted := refused IS NULL AND NOT EXISTS (
-        SELECT FROM destinations AS member
-        JOIN logins AS login ON login.destination_id = member.id
-        WHERE lower(member.endpoint) = account AND login.holder <> who AND login.expires_at > clock_timestamp());
+        SELECT FROM destinations AS sibling
+        JOIN logins AS login ON login.destination_id = sibling.id
+        WHERE lower(sibling.endpoint) = account AND login.holder <> of_holder AND login.expires_at > clock_timestamp());
     IF admitted THEN
         INSERT INTO logins (destination_id, holder, expires_at)
-        VALUES (destination, who, clock_timestamp() + make_interval(secs => seconds))
-        ON CONFLICT (destination_id) DO UPDATE SET holder = who, expires_at = excluded.expires_at;
+        VALUES (destination, of_holder, clock_timestamp() + make_interval(secs => seconds))
+        ON CONFLICT (destination_id) DO UPDATE SET holder = of_holder, expires_at = excluded.expires_at;
     ELSIF refused IS NOT NULL THEN
-        INSERT INTO logins (destination_id, cause) VALUES (destination, account || encode(presented, 'hex'))
+        -- The refusal stops this destination too, so record the cause by which it will be resumed with the others.
+        INSERT INTO logins (destination_id, cause) VALUES (destination, account || encode(credential_digest, 'hex'))
         ON CONFLICT (destination_id) DO UPDATE SET cause = coalesce(logins.cause, excluded.cause);
     END IF;
 END $$;
 REVOKE ALL ON FUNCTION acquire_login_lock FROM PUBLIC;
 COMMENT ON FUNCTION acquire_login_lock IS
-    'Acquires or renews the login lock of the destination''s endpoint for the holder "who". presented is a digest that '
-    'identifies the credential. If the server is known to have refused this destination or credential, the lock is not '
-    'acquired, and the stored error is returned in refused.';
+    'Acquires or renews the login lock of the destination''s endpoint for of_holder, for this many seconds. '
+    'credential_digest identifies the credential. admitted is false if another holder has the lock. It is also false '
+    'if the server is known to have refused this destination or credential, and refused then has the stored error.';
 GRANT EXECUTE ON FUNCTION acquire_login_lock TO waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION release_login_lock(destination uuid, who uuid, presented bytea, refused jsonb, is_unreadable boolean)
-RETURNS void
+CREATE OR REPLACE FUNCTION release_login_lock(
+    destination uuid, of_holder uuid, credential_digest bytea, login_error jsonb, is_unreadable boolean
+) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     -- The advisory lock ensures that a host which finds the login lock free also sees the refusal.
     PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 2)) FROM destinations WHERE id = destination;
     UPDATE logins
-    SET holder = NULL, expires_at = NULL, refusal = refused,
+    SET holder = NULL, expires_at = NULL, refusal = login_error,
         cause = CASE
-            WHEN refused IS NULL AND NOT is_unreadable THEN cause
-            ELSE (SELECT lower(endpoint) FROM destinations WHERE id = destination) || encode(presented, 'hex')
+            WHEN login_error IS NULL AND NOT is_unreadable THEN cause
+            ELSE (SELECT lower(endpoint) FROM destinations WHERE id = destination) || encode(credential_digest, 'hex')
         END,
-        credentials = CASE WHEN refused IS NOT NULL THEN presented END,
-        refused_at = CASE WHEN refused IS NOT NULL THEN clock_timestamp() END
-    WHERE destination_id = destination AND holder = who;
+        credentials = CASE WHEN login_error IS NOT NULL THEN credential_digest END,
+        refused_at = CASE WHEN login_error IS NOT NULL THEN clock_timestamp() END
+    WHERE destination_id = destination AND holder = of_holder;
 END $$;
 REVOKE ALL ON FUNCTION release_login_lock FROM PUBLIC;
 COMMENT ON FUNCTION release_login_lock IS
-    'Releases the login lock. It records the error in refused if the server refused the login, and with is_unreadable '
-    'that the credential could not be read.';
+    'Releases the login lock of of_holder, and records the result of the login. login_error is the server''s refusal, '
+    'or null if there was none. is_unreadable says that the host could not read the credential. In either case, the '
+    'credential is recorded as the cause that stops the destination.';
 GRANT EXECUTE ON FUNCTION release_login_lock TO waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION clear_refused_login() RETURNS trigger
@@ -3175,6 +3607,7 @@ COMMENT ON FUNCTION clear_refused_login IS
 
 CREATE OR REPLACE FUNCTION destinations_with_same_refusal(destination uuid) RETURNS TABLE (other uuid, is_at_source boolean)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    -- sources.sql writes the causes that begin with 'source '.
     SELECT id, cause LIKE 'source %' FROM logins JOIN destinations ON id = destination_id
     WHERE attention_since IS NOT NULL AND cause = (SELECT cause FROM logins WHERE destination_id = destination)
 $$;
@@ -3194,8 +3627,9 @@ CREATE OR REPLACE FUNCTION protection_of(description jsonb) RETURNS text[] LANGU
     ], NULL);
 REVOKE ALL ON FUNCTION protection_of FROM PUBLIC;
 COMMENT ON FUNCTION protection_of IS
-    'Returns which of encryption, signing and approval a version of a destination has. description holds its settings '
-    'as flat keys, as in destination_versions.';
+    'Returns which of encryption, signing and approval a version of a destination has. description is '
+    'destination_versions.description, which maps the dotted path of each setting to its value as text. Encryption is '
+    'either OpenPGP (recipients) or a ZIP password.';
 GRANT EXECUTE ON FUNCTION protection_of TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION protection_gaps(destination uuid) RETURNS TABLE (version_digest text, missing text[])
@@ -3203,8 +3637,8 @@ LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY
     WITH active AS (
-        SELECT description, chosen_at, own.revision, own.rules
-        FROM public.destination_versions JOIN public.destinations AS own ON own.id = destination_id
+        SELECT description, chosen_at, target.revision, target.rules
+        FROM public.destination_versions JOIN public.destinations AS target ON target.id = destination_id
         WHERE destination_id = destination AND in_force_since IS NOT NULL
     ), at_workers AS (
         SELECT digest, revision, chosen_at, public.protection_of(description) AS protection,
@@ -3212,8 +3646,11 @@ BEGIN
         FROM public.served_versions AS served
         JOIN public.destination_versions USING (destination_id, digest)
         LEFT JOIN public.hosts ON hosts.id = served.host_id
+        -- A host that is not yet in the table `hosts` is assumed to run workers.
         WHERE destination_id = destination AND stopped_at IS NULL AND coalesce('worker' = ANY (roles), true)
     ), required (kind) AS (
+        -- The encryption and signing of the active version. Its approval is left out, because the database enforces
+        -- that for every host.
         SELECT unnest(array_remove(public.protection_of(description), 'approval')) FROM active
         UNION
         -- Protection that a running worker's version has. Approval is a special case: only the active version can turn
@@ -3224,25 +3661,27 @@ BEGIN
           AND (kind <> 'approval'
                OR (other.chosen_at IS NULL AND other.revision NOT BETWEEN 1 AND active.revision - 1))
         UNION
-        -- Protection that a running worker has found in bundle files that it refused to load.
+        -- Protection that a running worker has found in bundle files that it refused to load. Its `report` lists the
+        -- kinds for each destination. As in is_still_served, a host counts as running for 30 seconds after it was last
+        -- seen.
         SELECT jsonb_array_elements_text(report -> 'refused_protection' -> destination::text)
         FROM public.hosts
         WHERE stopped_at IS NULL AND seen_at > statement_timestamp() - interval '30 seconds' AND 'worker' = ANY (roles)
     )
-    SELECT own.digest, ARRAY(
+    SELECT worker.digest, ARRAY(
         SELECT kind FROM required
         WHERE NOT CASE
             -- The database enforces approvals for every host.
             WHEN kind = 'approval' THEN rules @> '{"keeping": {"approval": true}}'
-            -- This kind names one file of a set. A description does not list those files, so each host compares its own
-            -- with those of the active version.
-            WHEN kind LIKE 'encryption of %' THEN 'encryption' = ANY (own.protection)
+            -- The kind 'encryption of NAME' is about one file of a set. A description does not list those files, so
+            -- each host compares its own with those of the active version, which are in `encrypted_members`.
+            WHEN kind LIKE 'encryption of %' THEN 'encryption' = ANY (worker.protection)
                 OR coalesce(rules #> '{protection,encrypted_members}' ? substring(kind FROM ' of (.*)'), false)
-            ELSE kind = ANY (own.protection)
+            ELSE kind = ANY (worker.protection)
         END
         ORDER BY kind
     )
-    FROM active, at_workers AS own;
+    FROM active, at_workers AS worker;
 END $$;
 REVOKE ALL ON FUNCTION protection_gaps FROM PUBLIC;
 COMMENT ON FUNCTION protection_gaps IS
@@ -3266,12 +3705,12 @@ COMMENT ON FUNCTION missing_protection IS
 GRANT EXECUTE ON FUNCTION missing_protection TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION note_query_check(destination uuid, checked text, why text, certain boolean) RETURNS void
+CREATE OR REPLACE FUNCTION note_query_check(destination uuid, checked_digest text, error_text text, certain boolean) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     INSERT INTO query_checks AS known
-    SELECT destination_id, digest, why, certain
+    SELECT destination_id, digest, error_text, certain
     FROM destination_versions
-    WHERE destination_id = destination AND digest = checked AND in_force_since IS NOT NULL
+    WHERE destination_id = destination AND digest = checked_digest AND in_force_since IS NOT NULL
     ON CONFLICT (destination_id) DO UPDATE
     SET digest = excluded.digest, fault = excluded.fault, is_certain = excluded.is_certain
     -- A success is never overwritten for the same version, so the result does not flip between hosts that disagree. Nor
@@ -3281,8 +3720,8 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
 $$;
 REVOKE ALL ON FUNCTION note_query_check FROM PUBLIC;
 COMMENT ON FUNCTION note_query_check IS
-    'Records the result of checking the queries of the version with the digest "checked", if that is the active '
-    'version. why is the error, or null on success. certain is false if the database could not be asked.';
+    'Records the result of checking the queries of the version with checked_digest, if that is the active version. '
+    'error_text is the error, or null on success. certain is false if the source database could not be asked.';
 GRANT EXECUTE ON FUNCTION note_query_check TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION query_errors() RETURNS SETOF query_checks LANGUAGE sql STABLE AS $$
@@ -3293,16 +3732,16 @@ REVOKE ALL ON FUNCTION query_errors FROM PUBLIC;
 COMMENT ON FUNCTION query_errors IS 'Returns the failed query checks of all active versions.';
 GRANT EXECUTE ON FUNCTION query_errors TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION destinations_among(tenants uuid[], wanted uuid[]) RETURNS SETOF destinations LANGUAGE sql STABLE AS $$
-    SELECT * FROM public.destinations WHERE id = ANY (wanted) AND coalesce(tenant_id = ANY (tenants), true)
+CREATE OR REPLACE FUNCTION destinations_among(tenants uuid[], ids uuid[]) RETURNS SETOF destinations LANGUAGE sql STABLE AS $$
+    SELECT * FROM public.destinations WHERE id = ANY (ids) AND coalesce(tenant_id = ANY (tenants), true)
     UNION ALL
-    SELECT * FROM public.destinations WHERE wanted IS NULL AND tenant_id = ANY (tenants)
+    SELECT * FROM public.destinations WHERE ids IS NULL AND tenant_id = ANY (tenants)
     UNION ALL
-    SELECT * FROM public.destinations WHERE wanted IS NULL AND tenants IS NULL
+    SELECT * FROM public.destinations WHERE ids IS NULL AND tenants IS NULL
 $$;
 REVOKE ALL ON FUNCTION destinations_among FROM PUBLIC;
 COMMENT ON FUNCTION destinations_among IS
-    'Returns the destinations whose id is in wanted and whose tenant is in tenants. A null array does not filter.';
+    'Returns the destinations whose id is in ids and whose tenant is in tenants. A null array does not filter.';
 GRANT EXECUTE ON FUNCTION destinations_among TO PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION guard_retired() FROM PUBLIC;
@@ -3330,6 +3769,8 @@ GRANT EXECUTE ON FUNCTION is_still_served TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION disabled_by_recovery(destination uuid) RETURNS text
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    -- The recovery disables a destination if the restore has lost a person's decision about it, and marks that entry of
+    -- the audit log with the key needs_person.
     SELECT CASE WHEN detail ? 'needs_person' THEN detail ->> 'reason' END
     FROM audit
     WHERE target = destination::text AND action IN ('disable_destination', 'retire_destination')
@@ -3350,38 +3791,42 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
 $$;
 REVOKE ALL ON FUNCTION note_sources FROM PUBLIC;
 COMMENT ON FUNCTION note_sources IS
-    'Replaces the warnings about a destination''s sources. notes maps the name of a doctor''s check to its text.';
+    'Replaces the warnings about a destination''s sources. notes maps the name of a check of `waybill doctor` to the '
+    'text of its warning.';
 GRANT EXECUTE ON FUNCTION note_sources TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION queries_sharing_source(of_destination uuid, of_query text)
 RETURNS TABLE (destination uuid, query text, address text)
 LANGUAGE sql STABLE AS $$
-    WITH reader AS MATERIALIZED (
-        -- A relative path is resolved within its bundle, so the partner's name is part of the address.
-        SELECT destination_id, part[1] AS query,
+    WITH all_queries AS MATERIALIZED (
+        -- A query's source is in one of the settings queries.NAME.url, url_file and url_env. path_parts[1] is the
+        -- query's name, and path_parts[2] says which of the three it is. A relative path is resolved within its bundle,
+        -- so the partner's name is then part of the address.
+        SELECT destination_id, path_parts[1] AS query,
                concat_ws(
-                   ' ', part[2], value, CASE WHEN part[2] = 'url_file' AND value !~ '^"?/' THEN partner END
+                   ' ', path_parts[2], value, CASE WHEN path_parts[2] = 'url_file' AND value !~ '^"?/' THEN partner END
                ) AS address
         FROM destination_versions
         JOIN destinations ON id = destination_id, jsonb_each_text(description),
             regexp_match(
                 CASE WHEN key LIKE 'queries.%.url%' THEN key END, '^queries\.(.+)\.(url|url_file|url_env)$'
-            ) AS part
-        WHERE in_force_since IS NOT NULL AND part IS NOT NULL
+            ) AS path_parts
+        WHERE in_force_since IS NOT NULL AND path_parts IS NOT NULL
     )
     SELECT *
-    FROM reader
-    WHERE address = (SELECT address FROM reader WHERE destination_id = of_destination AND query = of_query)
+    FROM all_queries
+    WHERE address = (SELECT address FROM all_queries WHERE destination_id = of_destination AND query = of_query)
 $$;
 REVOKE ALL ON FUNCTION queries_sharing_source FROM PUBLIC;
 COMMENT ON FUNCTION queries_sharing_source IS
     'Returns the queries of all active versions that have the same url_file or url_env as this query, including '
     'itself. A literal url never matches another destination''s, because it is stored as a digest that differs for '
-    'each destination.';
+    'each destination. address is a text that identifies the source, and contains no credential.';
 
 CREATE OR REPLACE FUNCTION note_refused_source(of_destination uuid, of_query text, version text, why text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    WITH reader AS MATERIALIZED (
+    WITH sharing AS MATERIALIZED (
+        -- Take one query of each destination, preferring one with the name of the refused query.
         SELECT DISTINCT ON (destination) destination, query, address
         FROM queries_sharing_source(of_destination, of_query)
         WHERE version = (
@@ -3394,12 +3839,13 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
         SET attention_since = clock_timestamp(),
             -- Each destination's message names its own query, because the refused query may be another tenant's.
             attention_why = replace(
-                why, to_json(of_query)::text, (SELECT to_json(query)::text FROM reader WHERE destination = id)
+                why, to_json(of_query)::text, (SELECT to_json(query)::text FROM sharing WHERE destination = id)
             )
+        -- The rows are locked in the order of their ids, so that two concurrent calls cannot deadlock.
         WHERE id = ANY (ARRAY(
             SELECT id
             FROM destinations
-            WHERE id IN (SELECT destination FROM reader) AND enabled AND attention_since IS NULL
+            WHERE id IN (SELECT destination FROM sharing) AND enabled AND attention_since IS NULL
             ORDER BY id
             FOR NO KEY UPDATE
         ))
@@ -3408,7 +3854,7 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     INSERT INTO logins (destination_id, cause)
     SELECT id, 'source ' || address
     FROM stopped
-    JOIN reader ON destination = id
+    JOIN sharing ON destination = id
     ON CONFLICT (destination_id) DO UPDATE
     SET cause = excluded.cause
 $$;
@@ -3434,20 +3880,21 @@ COMMENT ON FUNCTION note_unusable_source IS
     'by it are resumed together. It does not stop the others, because trying such an address cannot lock an account.';
 GRANT EXECUTE ON FUNCTION note_unusable_source TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION announce(what text, tenant uuid, destination uuid, job uuid, about jsonb) RETURNS void
+CREATE OR REPLACE FUNCTION announce(event_type text, tenant uuid, destination uuid, job uuid, event_detail jsonb) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
     event bigint;
 BEGIN
     INSERT INTO events (type, tenant_id, destination_id, job_id, detail)
-    VALUES (what, tenant, destination, job, about) RETURNING id INTO event;
+    VALUES (event_type, tenant, destination, job, event_detail) RETURNING id INTO event;
+    -- A channel without a tenant gets the events of all tenants.
     PERFORM add_to_channel(event, kind || ':' || name)
     FROM webhooks
-    WHERE what = ANY (types) AND coalesce(tenant_id, tenant) = tenant;
+    WHERE event_type = ANY (types) AND coalesce(tenant_id, tenant) = tenant;
 END $$;
 REVOKE ALL ON FUNCTION announce FROM PUBLIC;
 COMMENT ON FUNCTION announce IS
-    'Writes an event of type `what` with the detail `about`, and an outbox row for each channel that subscribes to it.';
+    'Writes an event, and an outbox row for each channel that subscribes to its type and tenant.';
 
 REVOKE EXECUTE ON FUNCTION announce_attention() FROM PUBLIC;
 CREATE OR REPLACE FUNCTION announce_attention() RETURNS trigger
@@ -3467,8 +3914,9 @@ SELECT event.id, event.position, event.tenant_id, event.type, event.recorded_at,
            'tenant', event.tenant_id, 'destination', event.destination_id, 'job', event.job_id,
            'destination_name', (SELECT name FROM destinations WHERE id = event.destination_id),
            'file', (
-               -- A job gets `expected_file_name` only at cutoff 2. For a piece, the name of its kept file is used until
-               -- then, because only the name tells a reader which piece it is, such as which purchase order.
+               -- A job gets `expected_file_name` only at cutoff 2. For a piece, which has a `piece_value`, the name of
+               -- its kept file is used until then, because only the name tells people which piece it is, such as which
+               -- purchase order.
                SELECT coalesce(
                    job.expected_file_name,
                    (
@@ -3484,8 +3932,24 @@ SELECT event.id, event.position, event.tenant_id, event.type, event.recorded_at,
            )) AS data
 FROM events AS event;
 COMMENT ON VIEW event_data IS
-    'The events as their readers get them. The names of the destination and the file are those at the time of reading.';
+    'The events as the API and the channels show them. The names of the destination and the file are those at the time '
+    'of reading.';
 GRANT SELECT ON event_data TO waybill_api, waybill_dispatcher, waybill_reader;
+
+CREATE OR REPLACE FUNCTION add_to_channel(event bigint, of_channel text) RETURNS uuid
+LANGUAGE plpgsql AS $$
+DECLARE
+    message uuid := gen_random_uuid();
+BEGIN
+    -- The kind 'Webhook' is used for mail and chat too. `outbox_claims` tracks the sending of the entry.
+    INSERT INTO outbox (message_id, kind, event_id, created_at) VALUES (message, 'Webhook', event, clock_timestamp());
+    INSERT INTO outbox_claims (message_id, channel, ready_at) VALUES (message, of_channel, clock_timestamp());
+    RETURN message;
+END $$;
+REVOKE ALL ON FUNCTION add_to_channel FROM PUBLIC;
+COMMENT ON FUNCTION add_to_channel IS
+    'Puts an event into the outbox for one channel, and returns the id of the entry. A channel is named webhook:NAME '
+    'or, for mail and chat, notify:NAME.';
 
 CREATE OR REPLACE FUNCTION latest_contradiction(job uuid) RETURNS text
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -3496,7 +3960,7 @@ COMMENT ON FUNCTION latest_contradiction IS
     'Returns the message of the latest event that contradicted a job''s outcome, or null if there is none.';
 GRANT EXECUTE ON FUNCTION latest_contradiction TO waybill_api, waybill_corrector, waybill_reader, waybill_recovery;
 
-CREATE OR REPLACE FUNCTION number_events(most integer) RETURNS bigint
+CREATE OR REPLACE FUNCTION number_events(max_count integer) RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     last bigint;
@@ -3507,9 +3971,10 @@ BEGIN
     END IF;
     -- This lock lets only one host at a time assign positions, so that they become visible in ascending order.
     SELECT last_position INTO last FROM event_stream FOR UPDATE;
+    -- All these positions are null. Sorting by them anyway lets the index on (position, id) supply the order.
     UPDATE events SET position = last + next.number
     FROM (SELECT id, row_number() OVER (ORDER BY id) AS number
-          FROM (SELECT id FROM events WHERE position IS NULL ORDER BY position, id LIMIT most) AS page) AS next
+          FROM (SELECT id FROM events WHERE position IS NULL ORDER BY position, id LIMIT max_count) AS page) AS next
     WHERE events.id = next.id;
     GET DIAGNOSTICS numbered = ROW_COUNT;
     UPDATE event_stream SET last_position = last + numbered;
@@ -3517,13 +3982,14 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION number_events FROM PUBLIC;
 COMMENT ON FUNCTION number_events IS
-    'Gives positions to committed events, up to `most` of them, and returns the highest position so far.';
+    'Gives positions to committed events, up to `max_count` of them, and returns the highest position so far.';
 
-CREATE OR REPLACE FUNCTION advance_events(most integer) RETURNS bigint
+CREATE OR REPLACE FUNCTION advance_events(max_count integer) RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
+    -- This is the PostgreSQL cluster's system identifier and its present timeline.
     here record := database_history();
-    last bigint := number_events(most);
+    last bigint := number_events(max_count);
 BEGIN
     -- After a failover, positions may be assigned a second time. `event_timelines` records up to which position the
     -- cursors of each PostgreSQL timeline are valid. The check keeps a poll that finds nothing new from writing.
@@ -3536,18 +4002,18 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION advance_events FROM PUBLIC;
 COMMENT ON FUNCTION advance_events IS
-    'Gives positions to committed events, up to `most` of them. It records the highest position for the present '
+    'Gives positions to committed events, up to `max_count` of them. It records the highest position for the present '
     'timeline, and returns it.';
 GRANT EXECUTE ON FUNCTION advance_events TO waybill_api;
 
-CREATE OR REPLACE FUNCTION kept_file_rules_of(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION kept_file_rules_of(this_job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN coalesce((SELECT rules -> 'keeping' FROM public.destinations WHERE id = own.destination_id), '{}')
+    RETURN coalesce((SELECT rules -> 'keeping' FROM public.destinations WHERE id = this_job.destination_id), '{}')
         || coalesce(
             (
                 SELECT carried_rules
                 FROM public.deliveries
-                WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+                WHERE tenant_id = this_job.tenant_id AND delivery_key = this_job.delivery_key
             ),
             '{}'
         );
@@ -3555,7 +4021,9 @@ END $$;
 REVOKE ALL ON FUNCTION kept_file_rules_of FROM PUBLIC;
 COMMENT ON FUNCTION kept_file_rules_of IS
     'Returns the rules of a job''s destination for keeping and approving files. If the job was moved from a '
-    'destination that requires approval, that requirement (carried_rules) is included.';
+    'destination that requires approval, that requirement (carried_rules) is included. In the result, approval says '
+    'that a second person must approve each file, and independent_approver that this person must not use a token that '
+    'an author has issued.';
 GRANT EXECUTE ON FUNCTION kept_file_rules_of TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION needs_second_person(kept kept_files) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -3572,24 +4040,48 @@ COMMENT ON FUNCTION needs_second_person IS
     'when the file was built, or requires it at present.';
 GRANT EXECUTE ON FUNCTION needs_second_person TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION authors_of(own export_jobs) RETURNS text[]
+CREATE OR REPLACE FUNCTION authors_of(this_job export_jobs) RETURNS text[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN ARRAY(
         WITH job AS (
-            SELECT id, created_by FROM export_jobs WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+            SELECT id, created_by FROM export_jobs
+            WHERE tenant_id = this_job.tenant_id AND delivery_key = this_job.delivery_key
         )
         SELECT created_by
         FROM job
         UNION
         SELECT actor
         FROM job
-        JOIN audit ON audit.tenant_id = own.tenant_id AND audit.target = job.id::text AND audit.action = 'edit'
+        JOIN audit ON audit.tenant_id = this_job.tenant_id AND audit.target = job.id::text AND audit.action = 'edit'
     );
 END $$;
 REVOKE ALL ON FUNCTION authors_of FROM PUBLIC;
 COMMENT ON FUNCTION authors_of IS
     'Returns everyone who has created or edited a job of this delivery. None of them counts as a second person.';
+
+CREATE OR REPLACE FUNCTION checksum_to_approve(this_job export_jobs) RETURNS bytea LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF this_job.member_of IS NOT NULL OR public.set_of(this_job) IS NULL THEN
+        RETURN (
+            SELECT sha256 FROM public.kept_files JOIN public.uploads ON uploads.id = upload_id
+            WHERE job_id = this_job.id
+        );
+    END IF;
+    RETURN (
+        SELECT sha256(
+            convert_to(string_agg(encode(sha256, 'hex') || '  ' || kept_files.name || E'\n', '' ORDER BY place), 'UTF8')
+        )
+        FROM public.jobs_of_set(public.set_of(this_job))
+        JOIN public.kept_files ON job_id = (job).id
+        JOIN public.uploads ON uploads.id = upload_id
+    );
+END $$;
+REVOKE ALL ON FUNCTION checksum_to_approve FROM PUBLIC;
+COMMENT ON FUNCTION checksum_to_approve IS
+    'Returns the checksum that an approver confirms, which is the SHA-256 of the job''s kept file. For the job that '
+    'built a set, it is the SHA-256 of what sha256sum prints for the set''s files in order.';
+GRANT EXECUTE ON FUNCTION checksum_to_approve TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION awaits_approval(kept kept_files) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -3600,66 +4092,70 @@ REVOKE ALL ON FUNCTION awaits_approval FROM PUBLIC;
 COMMENT ON FUNCTION awaits_approval IS 'True if a kept file needs an approval that it does not have yet.';
 GRANT EXECUTE ON FUNCTION awaits_approval TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION approve_with_token(named uuid, person text, is_identified boolean, checksum bytea, token uuid)
+CREATE OR REPLACE FUNCTION approve_with_token(of_job uuid, person text, is_identified boolean, checksum bytea, token uuid)
 RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs;
+    this_job export_jobs;
     kept kept_files;
-    is_second boolean;
+    needs_second boolean;
     issuing_author text;
 BEGIN
     -- An edit, which discards the file, takes this lock too.
-    SELECT * INTO own FROM export_jobs WHERE id = named FOR NO KEY UPDATE;
-    SELECT * INTO kept FROM kept_files WHERE job_id = named;
-    IF NOT FOUND OR own.status NOT IN ('Queued', 'Running') OR NOT awaits_approval(kept) OR job_in_recovery_mode(own)
-       OR (own.member_of IS NOT NULL AND own.replaces_job_id IS NULL) THEN
+    SELECT * INTO this_job FROM export_jobs WHERE id = of_job FOR NO KEY UPDATE;
+    SELECT * INTO kept FROM kept_files WHERE job_id = of_job;
+    -- A member cannot be approved apart from its set. Only its replacement can, because that may need a new approval.
+    IF NOT FOUND OR this_job.status NOT IN ('Queued', 'Running') OR NOT awaits_approval(kept)
+       OR job_in_recovery_mode(this_job) OR (this_job.member_of IS NOT NULL AND this_job.replaces_job_id IS NULL) THEN
         RETURN 'NotWaiting';
     END IF;
-    is_second := needs_second_person(kept);
+    needs_second := needs_second_person(kept);
     -- Find an author of the job who issued the approver's token, and so could have used it. If the caller does not say
     -- which token was used, every token with the approver's name is considered.
     SELECT author
     INTO issuing_author
-    FROM api_tokens AS used, unnest(issuers_of(used)) AS issuer, unnest(authors_of(own)) AS author
-    WHERE is_second AND coalesce(used.id = token, used.name = person) AND is_same_person(issuer, author)
+    FROM api_tokens AS used, unnest(issuers_of(used)) AS issuer, unnest(authors_of(this_job)) AS author
+    WHERE needs_second AND coalesce(used.id = token, used.name = person) AND is_same_person(issuer, author)
     LIMIT 1;
-    IF is_second AND NOT is_identified THEN
+    IF needs_second AND NOT is_identified THEN
         RETURN 'NotIdentified';
-    ELSIF is_second AND EXISTS (SELECT FROM unnest(authors_of(own)) AS author WHERE is_same_person(person, author)) THEN
+    ELSIF needs_second AND EXISTS (
+        SELECT FROM unnest(authors_of(this_job)) AS author WHERE is_same_person(person, author)
+    ) THEN
         RETURN 'SamePerson';
-    ELSIF issuing_author IS NOT NULL AND kept_file_rules_of(own) @> '{"independent_approver": true}' THEN
+    ELSIF issuing_author IS NOT NULL AND kept_file_rules_of(this_job) @> '{"independent_approver": true}' THEN
         RETURN 'TokenFromAuthor';
-    ELSIF is_second AND checksum IS NULL THEN
+    ELSIF needs_second AND checksum IS NULL THEN
         RETURN 'ChecksumMissing';
-    ELSIF checksum <> checksum_to_approve(own) THEN
+    ELSIF checksum <> checksum_to_approve(this_job) THEN
         RETURN 'OtherChecksum';
     END IF;
     -- The approval covers the job's own file and the waiting files of its set.
     UPDATE kept_files
-    SET approved_by = person, approved_at = clock_timestamp(), approved_by_second_person = is_second,
+    SET approved_by = person, approved_at = clock_timestamp(), approved_by_second_person = needs_second,
         token_issued_by = issuing_author
     WHERE job_id = ANY (
-        own.id || ARRAY(
+        this_job.id || ARRAY(
             SELECT id
             FROM export_jobs
-            WHERE member_of = coalesce(own.replaces_job_id, own.id)
+            WHERE member_of = coalesce(this_job.replaces_job_id, this_job.id)
               AND replaces_job_id IS NULL
               AND status IN ('Queued', 'Running')
         )
     );
-    PERFORM wake_set(coalesce(set_of(own), own.replaces_job_id, own.id));
+    PERFORM wake_set(coalesce(set_of(this_job), this_job.replaces_job_id, this_job.id));
     -- If an earlier job of the delivery has an unknown outcome, wake_set looks at that job and misses the replacement.
-    PERFORM wake_job(own.id) WHERE own.replaces_job_id IS NOT NULL;
+    PERFORM wake_job(this_job.id) WHERE this_job.replaces_job_id IS NOT NULL;
     RETURN 'Approved';
 END $$;
 REVOKE ALL ON FUNCTION approve_with_token FROM PUBLIC;
 COMMENT ON FUNCTION approve_with_token IS
-    'Approves the kept file of the job "named", or all files of its set. is_identified says that the person is signed '
-    'in or used a token, and checksum is the SHA-256 of what they reviewed. Returns Approved, or else changes nothing '
-    'and returns NotWaiting (no file awaits approval), NotIdentified, SamePerson (the approver is an author), '
-    'TokenFromAuthor (an author issued the token, which independent_approver forbids), ChecksumMissing or '
-    'OtherChecksum.';
+    'Approves the kept file of of_job, or all files of its set. is_identified says that the person is signed in or '
+    'used a token, token is the id of that token if it is known, and checksum is the checksum_to_approve of what they '
+    'reviewed. Returns Approved, or else changes nothing and returns NotWaiting (no file awaits approval), '
+    'NotIdentified (a second person must be identified), SamePerson (the approver is an author), TokenFromAuthor (an '
+    'author issued the token, which independent_approver forbids), ChecksumMissing (a second person must give one) or '
+    'OtherChecksum (it does not match).';
 GRANT EXECUTE ON FUNCTION approve_with_token TO waybill_api;
 
 CREATE OR REPLACE FUNCTION guard_kept_file(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
@@ -3667,6 +4163,8 @@ DECLARE
     kept kept_files := (SELECT one FROM kept_files AS one WHERE job_id = changed.id);
     of_set uuid;
 BEGIN
+    -- Only a fixed file can have an approval. A job may have none because it built its file before approval was
+    -- required.
     IF NOT coalesce(kept.is_fixed, false) AND kept_file_rules_of(changed) @> '{"approval": true}' THEN
         RAISE EXCEPTION 'the file of job % is not approved', changed.id USING ERRCODE = 'WB009';
     ELSIF kept.job_id IS NULL THEN
@@ -3684,6 +4182,7 @@ BEGIN
         RAISE EXCEPTION 'the file of job % is not approved', changed.id USING ERRCODE = 'WB009';
     END IF;
     of_set := set_of(changed);
+    -- The job must be the one for the first file of its set that is not delivered yet.
     IF of_set IS NOT NULL AND (set_has_ended(of_set) OR changed.delivery_key <> (
         SELECT (job).delivery_key FROM jobs_of_set(of_set)
         WHERE (job).status <> 'Completed' OR (job).delivery_key = changed.delivery_key ORDER BY place LIMIT 1)) THEN
@@ -3695,9 +4194,9 @@ REVOKE ALL ON FUNCTION guard_kept_file FROM PUBLIC;
 COMMENT ON FUNCTION guard_kept_file IS
     'Refuses cutoff 2 (the authorization to send) if the file lacks a required approval or is not the file that the '
     'job must send. For a set, it also refuses if the set cannot be completed, or an earlier file is not delivered '
-    'yet.';
+    'yet. changed is the job''s row with the name and checksum of the file that it is about to send.';
 
-CREATE OR REPLACE FUNCTION announce_wait_for_approval(named uuid) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION announce_wait_for_approval(of_job uuid) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM announce(
         'job.awaits_approval', job.tenant_id, job.destination_id, job.id,
@@ -3705,48 +4204,53 @@ BEGIN
     )
     FROM export_jobs AS job
     JOIN kept_files AS kept ON kept.job_id = job.id
-    WHERE job.id = named AND awaits_approval(kept);
+    WHERE job.id = of_job AND awaits_approval(kept);
 END $$;
 REVOKE ALL ON FUNCTION announce_wait_for_approval FROM PUBLIC;
 COMMENT ON FUNCTION announce_wait_for_approval IS
     'Emits the event job.awaits_approval if the job''s file needs an approval.';
 
-CREATE OR REPLACE FUNCTION note_content(named uuid, attempt uuid, content bytea) RETURNS TABLE (earlier_job uuid, earlier_key text)
+CREATE OR REPLACE FUNCTION note_content(of_job uuid, attempt uuid, input_digest bytea)
+RETURNS TABLE (earlier_job uuid, earlier_key text)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs := (
-        SELECT one FROM export_jobs AS one WHERE id = named AND attempt_id = attempt AND status = 'Running'
+    this_job export_jobs := (
+        SELECT one FROM export_jobs AS one WHERE id = of_job AND attempt_id = attempt AND status = 'Running'
     );
 BEGIN
-    IF own.id IS NULL THEN
+    IF this_job.id IS NULL THEN
         RETURN;
     END IF;
-    -- If two jobs record the same content at the same moment, this lock makes the second one see the first.
-    PERFORM pg_advisory_xact_lock(hashtextextended(content::text, 3));
+    -- If two jobs record the same content at the same moment, this lock makes the second one see the first. The seed 3
+    -- separates it from other kinds of advisory lock.
+    PERFORM pg_advisory_xact_lock(hashtextextended(input_digest::text, 3));
     INSERT INTO content_digests AS noted (job_id, destination_id, digest)
-    VALUES (own.id, own.destination_id, content)
+    VALUES (this_job.id, this_job.destination_id, input_digest)
     ON CONFLICT (job_id) DO UPDATE
     SET digest = excluded.digest, noted_at = excluded.noted_at
     WHERE noted.digest <> excluded.digest;
     RETURN QUERY
     SELECT job.id, job.delivery_key
+    -- OFFSET 0 keeps PostgreSQL from merging a subquery into a join, so that it stays an index lookup for each row.
     FROM content_digests AS other CROSS JOIN LATERAL (SELECT * FROM export_jobs WHERE id = other.job_id OFFSET 0) AS job
-    WHERE other.destination_id = own.destination_id AND other.digest = content AND job.delivery_key <> own.delivery_key
-      AND other.noted_at < (SELECT noted_at FROM content_digests WHERE job_id = own.id)
+    WHERE other.destination_id = this_job.destination_id AND other.digest = input_digest
+      AND job.delivery_key <> this_job.delivery_key
+      AND other.noted_at < (SELECT noted_at FROM content_digests WHERE job_id = this_job.id)
       AND (job.status NOT IN ('Canceled', 'Rejected', 'Stopped') OR set_has_begun(set_of(job)))
     ORDER BY other.noted_at DESC LIMIT 1;
 END $$;
 REVOKE ALL ON FUNCTION note_content FROM PUBLIC;
 COMMENT ON FUNCTION note_content IS
-    'Detects duplicate content. It records the digest of the input of a job''s builder, and returns the latest earlier '
-    'delivery to the destination that has the same digest and was sent or may still be sent.';
+    'Detects duplicate content. It records input_digest, the digest of the input of a job''s builder, and returns the '
+    'latest earlier delivery to the destination that has the same digest and was sent or may still be sent. Returns no '
+    'row if there is none, or if this attempt does not own the job.';
 GRANT EXECUTE ON FUNCTION note_content TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION keep_files(named uuid, attempt uuid, files jsonb, keep_for interval, second_person boolean, why text)
+CREATE OR REPLACE FUNCTION keep_files(of_job uuid, attempt uuid, files jsonb, keep_for interval, second_person boolean, why text)
 RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs;
+    this_job export_jobs;
     stored uuid[] := ARRAY(SELECT DISTINCT id FROM jsonb_populate_recordset(NULL::kept_files, files),
                                                    unnest(ARRAY[upload_id, clear_upload_id, rows_upload_id]) AS id
                            WHERE id IS NOT NULL);
@@ -3756,28 +4260,30 @@ DECLARE
 BEGIN
     -- A cancellation takes this lock too. So it either sees the member jobs that are created below, or commits first
     -- and prevents their creation.
-    SELECT * INTO own
+    SELECT * INTO this_job
     FROM export_jobs
-    WHERE id = named AND attempt_id = attempt AND status = 'Running'
+    WHERE id = of_job AND attempt_id = attempt AND status = 'Running'
     FOR NO KEY UPDATE;
-    IF NOT FOUND OR job_in_recovery_mode(own) THEN
+    IF NOT FOUND OR job_in_recovery_mode(this_job) THEN
         RETURN 'NotOwner';
-    ELSIF own.stop_request_id IS NOT NULL THEN
+    ELSIF this_job.stop_request_id IS NOT NULL THEN
         RETURN 'StopRecorded';
-    ELSIF EXISTS (SELECT FROM kept_files WHERE job_id = named AND is_fixed) THEN
+    ELSIF EXISTS (SELECT FROM kept_files WHERE job_id = of_job AND is_fixed) THEN
         -- The worker is repeating its call, because the reply to the first one was lost.
         RETURN 'Waits';
     ELSIF cardinality(stored) <> (
         SELECT count(*)
         FROM (
             SELECT FROM uploads WHERE id = ANY (stored) AND removed_at IS NULL AND bytes IS NOT NULL FOR SHARE
-        ) AS whole
+        ) AS complete
     ) THEN
         RAISE EXCEPTION 'a built file is not complete, or no longer kept' USING ERRCODE = 'WB008';
     END IF;
-    second_person := second_person OR kept_file_rules_of(own) @> '{"approval": true}';
+    second_person := second_person OR kept_file_rules_of(this_job) @> '{"approval": true}';
+    -- A file that waits for an approval, or belongs to a set, is sent by a later attempt, which must not build it
+    -- again.
     fixed := second_person OR why IS NOT NULL OR total > 1;
-    DELETE FROM kept_files WHERE job_id = named;
+    DELETE FROM kept_files WHERE job_id = of_job;
     FOR place IN 1..total LOOP
         file := jsonb_populate_record(NULL::kept_files, files -> (place - 1));
         INSERT INTO kept_files (
@@ -3786,23 +4292,27 @@ BEGIN
         )
         VALUES (
             CASE
-                WHEN place = total THEN named
-                ELSE add_member(own, coalesce(own.replaces_job_id, named), place, NULL)
+                WHEN place = total THEN of_job
+                ELSE add_member(this_job, coalesce(this_job.replaces_job_id, of_job), place, NULL)
             END,
             file.upload_id, file.clear_upload_id, file.name, file.member, file.part, file.row_count,
-            (SELECT serial FROM turns WHERE original_job_id = coalesce(own.replaces_job_id, named)), file.is_encrypted,
-            fixed, keep_for, why, second_person, file.rows_upload_id
+            -- `turns` has the delivery's serial number.
+            (SELECT serial FROM turns WHERE original_job_id = coalesce(this_job.replaces_job_id, of_job)),
+            file.is_encrypted, fixed, keep_for, why, second_person, file.rows_upload_id
         );
     END LOOP;
-    PERFORM announce_wait_for_approval(named);
+    PERFORM announce_wait_for_approval(of_job);
     RETURN CASE WHEN fixed THEN 'Waits' ELSE 'Leaves' END;
 END $$;
 REVOKE ALL ON FUNCTION keep_files FROM PUBLIC;
 COMMENT ON FUNCTION keep_files IS
-    'Records the stored files that an attempt has built. The job "named" gets the last file, and a member job is '
-    'created for each of the others. why is the reason why a suspicious file needs approval, or null. Returns Leaves '
-    'if the attempt may go on to send the file, and Waits if the job must go back to the queue to wait for an approval '
-    'or for its members. NotOwner and StopRecorded (a stop was requested) mean that nothing was recorded.';
+    'Records the stored files that an attempt has built. files is an array in sending order, whose keys are columns of '
+    'kept_files. of_job gets the last file, and a member job is created for each of the others. keep_for is how long '
+    'they are kept after sending, second_person says that the host''s version of the destination requires approval, '
+    'and why is the reason why a suspicious file needs approval, or null. Returns Leaves if the attempt may go on to '
+    'send the file, and Waits if the job must go back to the queue to wait for an approval or for its members. '
+    'NotOwner (the attempt does not own the job, or the job is in recovery mode) and StopRecorded (a stop was '
+    'requested) mean that nothing was recorded.';
 GRANT EXECUTE ON FUNCTION keep_files TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION file_for_replacement(tenant uuid, key text) RETURNS SETOF kept_files
@@ -3821,7 +4331,8 @@ BEGIN
       -- A replacement gets the original job's scope. If the latest job was edited to another scope, its file does not
       -- fit.
       AND (one).scope = (SELECT scope FROM public.export_jobs WHERE id = coalesce((one).replaces_job_id, (one).id))
-      -- The file cannot be reused if its rows must not be sent, for example because another file has them.
+      -- The file cannot be reused if its rows must not be sent, for example because another file has them. `row_files`
+      -- says which of the ledger's rows are in the file.
       AND NOT EXISTS (
           SELECT FROM public.row_files
           WHERE upload_id = kept.upload_id
@@ -3850,6 +4361,8 @@ GRANT EXECUTE ON FUNCTION file_for_replacement TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION discard_kept_file(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
+    -- `last_piece` is set for a run that has been divided into pieces. The "terms" in the message are the fields that a
+    -- person can edit.
     IF coalesce(former.resends, former.piece_of, set_of(former)) IS NOT NULL
        OR (
            SELECT last_piece FROM deliveries WHERE tenant_id = former.tenant_id AND delivery_key = former.delivery_key
@@ -3864,6 +4377,7 @@ BEGIN
                OR (SELECT needs_second_person FROM kept_files WHERE job_id = former.id)
            )
         THEN
+            -- Store the requirement with the delivery, so that moving a job is not a way around its approval.
             UPDATE deliveries
             SET carried_rules = jsonb_strip_nulls(jsonb_build_object(
                 'approval', true,
@@ -3877,9 +4391,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION discard_kept_file FROM PUBLIC;
 COMMENT ON FUNCTION discard_kept_file IS
-    'Called when a job is edited. If the scope or destination has changed, it discards the kept file and its approval. '
-    'A job that moves to another destination still needs approval if it did before. Raises an error for a resend, set, '
-    'run or piece, whose files are already built.';
+    'Called when a job is edited, with its row before and after the edit. If the scope or destination has changed, it '
+    'discards the kept file and its approval. A job that moves to another destination still needs approval if it did '
+    'before. Raises an error for a resend, set, run or piece, whose files are already built.';
 
 CREATE OR REPLACE FUNCTION kept_until(upload uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -3891,6 +4405,7 @@ BEGIN
           AND (
               job.status = 'Completed'
               OR job.publish_intended_at IS NOT NULL
+              -- A restore has lost the attempts of this member's set, and a person has closed the set as delivered.
               OR (SELECT delivery_forgotten FROM public.export_jobs WHERE id = job.member_of)
           )
     );
@@ -3898,10 +4413,10 @@ END $$;
 REVOKE ALL ON FUNCTION kept_until FROM PUBLIC;
 COMMENT ON FUNCTION kept_until IS
     'Returns when stored content may be removed under the keep_files setting, counted from the last time that it was '
-    'sent. Null if it has not been sent.';
+    'sent, or from its build if that time is not recorded. Null if it has not been sent.';
 GRANT EXECUTE ON FUNCTION kept_until TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION describe_kept_file(named uuid) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION describe_kept_file(of_job uuid) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
         SELECT to_jsonb(kept) || jsonb_build_object(
@@ -3914,12 +4429,13 @@ BEGIN
             'awaits_approval', public.awaits_approval(kept)
         )
         FROM public.kept_files AS kept
-        WHERE job_id = named
+        WHERE job_id = of_job
     );
 END $$;
 REVOKE ALL ON FUNCTION describe_kept_file FROM PUBLIC;
 COMMENT ON FUNCTION describe_kept_file IS
-    'Returns a job''s kept file as JSON, with its stored content and its approval status.';
+    'Returns a job''s row of kept_files as JSON, with its approval status. content, clear_text and row_tables describe '
+    'the stored bytes that are sent, their clear text, and the rows that an approver sees.';
 GRANT EXECUTE ON FUNCTION describe_kept_file TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION supersedes_resend(later export_jobs, earlier export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -3947,26 +4463,28 @@ END $$;
 REVOKE ALL ON FUNCTION is_refused FROM PUBLIC;
 COMMENT ON FUNCTION is_refused IS 'True if the job has ended because an approver refused its file.';
 
-CREATE OR REPLACE FUNCTION refuse_file(named uuid, person text, why text) RETURNS boolean LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION refuse_file(of_job uuid, person text, why text) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-    own export_jobs;
+    this_job export_jobs;
 BEGIN
     -- An approval takes this lock too, so only one of the two decisions is recorded.
-    SELECT * INTO own FROM public.export_jobs WHERE id = named FOR NO KEY UPDATE;
-    IF own.status <> 'Queued'
-       OR public.job_in_recovery_mode(own)
-       OR NOT EXISTS (SELECT FROM public.kept_files AS kept WHERE job_id = named AND public.awaits_approval(kept))
+    SELECT * INTO this_job FROM public.export_jobs WHERE id = of_job FOR NO KEY UPDATE;
+    IF this_job.status <> 'Queued'
+       OR public.job_in_recovery_mode(this_job)
+       OR NOT EXISTS (SELECT FROM public.kept_files AS kept WHERE job_id = of_job AND public.awaits_approval(kept))
     THEN
         RETURN false;
-    ELSIF public.cancel_members(named, person, why) = 'HistoryUnknown' THEN
+    -- This cancels the other files of a set. HistoryUnknown means that one of them is in recovery mode.
+    ELSIF public.cancel_members(of_job, person, why) = 'HistoryUnknown' THEN
         RETURN false;
     END IF;
-    PERFORM public.cancel_part(own, person, why, true);
+    PERFORM public.cancel_single_job(this_job, person, why, true);
     RETURN true;
 END $$;
 REVOKE ALL ON FUNCTION refuse_file FROM PUBLIC;
 COMMENT ON FUNCTION refuse_file IS
-    'Refuses a kept file, or all files of a set. It returns false, and changes nothing, unless they await an approval.';
+    'Refuses the kept file of a queued job, or all files of its set. It returns false, and changes nothing, unless '
+    'they await an approval and are not in recovery mode.';
 GRANT EXECUTE ON FUNCTION refuse_file TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION separate_retry_of(job export_jobs) RETURNS SETOF export_jobs LANGUAGE sql STABLE AS $$
@@ -3980,8 +4498,8 @@ $$;
 REVOKE ALL ON FUNCTION separate_retry_of FROM PUBLIC;
 COMMENT ON FUNCTION separate_retry_of IS
     'Returns the job, if any, that retried this canceled job as a separate delivery. Version 0.5.0 rebuilt an '
-    'unapproved file that way, under one of the two keys above. If such a job exists, another rebuild would send the '
-    'data twice.';
+    'unapproved file that way, with "-retry" appended to the key, or with the reversed digits of the job''s id as the '
+    'key. If such a job exists, another rebuild would send the data twice.';
 
 CREATE OR REPLACE FUNCTION ended_unapproved(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -4022,7 +4540,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION must_be_rebuilt FROM PUBLIC;
 COMMENT ON FUNCTION must_be_rebuilt IS
-    'True if the next job of a delivery must build new files, because the last ones were not approved.';
+    'True if the next job of a delivery must build new files, because the last ones were not approved. False if a '
+    'member of its set may have arrived. If the job was canceled and not refused, it is also false if any earlier job '
+    'of the delivery may have arrived.';
 GRANT EXECUTE ON FUNCTION must_be_rebuilt TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -4040,11 +4560,12 @@ COMMENT ON FUNCTION describe_refusal IS 'Returns as JSON who refused a job''s fi
 GRANT EXECUTE ON FUNCTION describe_refusal TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION describe_unapproved_file(own export_jobs) RETURNS jsonb
+CREATE OR REPLACE FUNCTION describe_unapproved_file(this_job export_jobs) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     canceled export_jobs[] := ARRAY(
-        SELECT one FROM jobs_with_keys(own.tenant_id, ARRAY[own.delivery_key]) AS one WHERE status = 'Canceled'
+        SELECT one FROM jobs_with_keys(this_job.tenant_id, ARRAY[this_job.delivery_key]) AS one
+        WHERE status = 'Canceled'
     );
 BEGIN
     IF cardinality(canceled) = 0 THEN
@@ -4060,7 +4581,7 @@ BEGIN
         'original_can_be_rebuilt', EXISTS (
             SELECT FROM unnest(canceled) AS job WHERE replaces_job_id IS NULL AND can_be_rebuilt(job)
         ),
-        'must_be_rebuilt', must_be_rebuilt(own.tenant_id, own.delivery_key),
+        'must_be_rebuilt', must_be_rebuilt(this_job.tenant_id, this_job.delivery_key),
         'separate_retry', (
             SELECT retry.id FROM unnest(canceled) AS job, separate_retry_of(job) AS retry WHERE ended_unapproved(job)
             LIMIT 1
@@ -4069,35 +4590,42 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION describe_unapproved_file FROM PUBLIC;
 COMMENT ON FUNCTION describe_unapproved_file IS
-    'Returns the part of a job''s conditions that concerns unapproved files of its delivery: the latest refusal, and '
-    'whether the file can or must be rebuilt. Null if the delivery has no canceled job.';
+    'Returns as JSON what policy and explanations need to know about a delivery''s unapproved files: the latest '
+    'refusal, whether the file can or must be rebuilt, and the id of its separate retry (see separate_retry_of). Null '
+    'if the delivery has no canceled job.';
 GRANT EXECUTE ON FUNCTION describe_unapproved_file TO waybill_api, waybill_corrector, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION compare_with_refused_files(named uuid) RETURNS jsonb
+CREATE OR REPLACE FUNCTION compare_with_refused_files(of_job uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
-    own_batches bigint[] := ARRAY(SELECT id FROM row_batches WHERE job_id = named AND attempt_id = own.attempt_id);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    own_batches bigint[] := ARRAY(
+        SELECT id FROM row_batches WHERE job_id = of_job AND attempt_id = this_job.attempt_id
+    );
+    -- The job's own delivery, and those of its destination that have an open problem.
     keys text[] := ARRAY(
-        SELECT own.delivery_key
+        SELECT this_job.delivery_key
         UNION
         SELECT delivery_key
         FROM problems
-        WHERE tenant_id = own.tenant_id
-          AND destination_id = own.destination_id
+        WHERE tenant_id = this_job.tenant_id
+          AND destination_id = this_job.destination_id
           AND closed_at IS NULL
           AND delivery_key IS NOT NULL
     );
 BEGIN
     RETURN to_jsonb(ARRAY(
         SELECT describe_refusal(refused) || jsonb_build_object(
-            'other_delivery', nullif(refused.delivery_key, own.delivery_key),
+            'other_delivery', nullif(refused.delivery_key, this_job.delivery_key),
             'has_same_content', (
-                SELECT digest = (SELECT digest FROM content_digests WHERE job_id = named)
+                SELECT digest = (SELECT digest FROM content_digests WHERE job_id = of_job)
                 FROM content_digests
                 WHERE job_id = refused.id
             ),
+            -- `row_entries` has the ledger's rows: `key` identifies a row, and `digest` its values. A refused row is
+            -- repeated if its current entry is in a batch of the new file. A query with send = "all" sends the same
+            -- rows every time, so it is left out.
             'rows', (
                 SELECT jsonb_build_object(
                     'refused', count(*),
@@ -4105,6 +4633,8 @@ BEGIN
                     'unchanged', count(*) FILTER (WHERE again.digest = entry.digest)
                 )
                 FROM row_batches AS batch
+                -- OFFSET 0 keeps PostgreSQL from merging a subquery into a join, so that it stays an index lookup for
+                -- each row.
                 CROSS JOIN LATERAL (SELECT * FROM row_entries WHERE batch_id = batch.id OFFSET 0) AS entry
                 LEFT JOIN LATERAL (
                     SELECT * FROM row_entries WHERE key = entry.key AND is_current LIMIT 1
@@ -4115,18 +4645,20 @@ BEGIN
         )
         FROM (
             SELECT DISTINCT ON (delivery_key) job
-            FROM jobs_with_keys(own.tenant_id, keys) AS job
+            FROM jobs_with_keys(this_job.tenant_id, keys) AS job
             WHERE is_refused(job)
             ORDER BY delivery_key, created_at DESC
         ) AS latest, unnest(ARRAY[latest.job]) AS refused
-        ORDER BY refused.delivery_key <> own.delivery_key, refused.created_at DESC LIMIT 5
+        ORDER BY refused.delivery_key <> this_job.delivery_key, refused.created_at DESC LIMIT 5
     ));
 END $$;
 REVOKE ALL ON FUNCTION compare_with_refused_files FROM PUBLIC;
 COMMENT ON FUNCTION compare_with_refused_files IS
     'Compares what a running job has built with the last refused file of its delivery, and with the refused files of '
-    'its destination that still need attention. Returns a JSON array of up to five refusals. Each says whether the '
-    'content is the same, and how many of the refused rows the new file repeats, in all and without a change.';
+    'its destination that still need attention. Returns a JSON array of up to five refusals, that of its own delivery '
+    'first. Each has the keys of describe_refusal, other_delivery (the refused delivery''s key, or null if it is the '
+    'job''s own), has_same_content and rows. rows counts the rows of the refused file (refused), those of them that '
+    'the new file has too (repeated), and those that it has with the same values (unchanged).';
 GRANT EXECUTE ON FUNCTION compare_with_refused_files TO waybill_worker;
 
 REVOKE EXECUTE ON FUNCTION guard_upload() FROM PUBLIC;
@@ -4158,6 +4690,8 @@ GRANT EXECUTE ON FUNCTION describe_upload TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION database_history(OUT system bigint, OUT timeline bigint) LANGUAGE plpgsql STABLE AS $$
 BEGIN
+    -- `#` is exclusive or, so the identifier is unchanged while the object id is the original one and no restore was
+    -- declared. The timeline is the first eight hexadecimal digits of the current WAL file's name.
     SELECT control.system_identifier
                # (origin.jobs_oid # 'public.export_jobs'::regclass::oid::bigint)
                # coalesce((SELECT mark FROM public.restores ORDER BY id DESC LIMIT 1), 0),
@@ -4193,6 +4727,7 @@ BEGIN
                               WHERE lost.id < accepted.id AND lost.job_id IS NULL AND lost.system = here.system
                                 AND NOT (lost.standing AND lost.fences_intact) AND lost.timeline > known_timeline));
     END IF;
+    -- A job needs an acceptance, for itself or for all jobs, that was made in this history or in advance.
     RETURN EXISTS (
         SELECT FROM public.accepted_losses AS accepted
         WHERE (accepted.job_id IS NULL OR accepted.job_id = job)
@@ -4264,8 +4799,8 @@ END $$;
 REVOKE ALL ON FUNCTION check_witnessed_fence FROM PUBLIC;
 COMMENT ON FUNCTION check_witnessed_fence IS
     'Checks that the database has a publish fence that a host saw committed. If the fence is missing, records it in '
-    'forgotten_fences, and declares a restore unless the installation is already in recovery mode. Returns true if the '
-    'loss was not known before.';
+    'forgotten_fences, the list of publishes that are known to be lost, and declares a restore unless the installation '
+    'is already in recovery mode. Returns true if the loss was not known before.';
 GRANT EXECUTE ON FUNCTION check_witnessed_fence TO waybill_api, waybill_corrector, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
@@ -4278,6 +4813,8 @@ BEGIN
             WHERE job_id IS NULL
               AND NOT (standing AND fences_intact)
               AND recorded_at > moment
+              -- `recovered_losses` has the losses that were restored from journals. `is_in_doubt` means that a ledger
+              -- needed a person all the same.
               AND NOT EXISTS (SELECT FROM public.recovered_losses WHERE loss_id = id AND NOT is_in_doubt)
         );
 END $$;
@@ -4321,8 +4858,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION guard_job_in_recovery_mode FROM PUBLIC;
 COMMENT ON FUNCTION guard_job_in_recovery_mode IS
-    'Skips every change to a job in recovery mode, unless the job is recorded as delivered or is settled by a named '
-    'person. To the writer, it looks as if the statement matched no row.';
+    'Skips a change to the status, version, stop request or publish fence of a job in recovery mode, unless the job is '
+    'recorded as delivered or is settled by a named person. To the writer, it looks as if the statement matched no '
+    'row.';
 
 CREATE OR REPLACE FUNCTION guard_retry_in_recovery_mode() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
@@ -4350,14 +4888,14 @@ COMMENT ON FUNCTION defer_deadline_in_recovery_mode IS
 CREATE OR REPLACE FUNCTION close_job_in_recovery_mode(tenant uuid, job uuid) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-    UPDATE public.export_jobs AS closed
+    UPDATE public.export_jobs AS this_job
     SET status = 'Completed', delivery_forgotten = true, lease_expires_at = NULL, failure_reason = NULL
     WHERE tenant_id = tenant AND id = job AND NOT delivery_forgotten
-      AND ((status IN ('Queued', 'Running', 'Delivering') AND public.job_in_recovery_mode(closed))
+      AND ((status IN ('Queued', 'Running', 'Delivering') AND public.job_in_recovery_mode(this_job))
            -- The job failed, but a replacement that was lost in the restore may have delivered its key.
-           OR (status = 'Failed' AND replaces_job_id IS NULL AND public.job_in_recovery_mode(closed)
+           OR (status = 'Failed' AND replaces_job_id IS NULL AND public.job_in_recovery_mode(this_job)
                AND NOT EXISTS (SELECT FROM public.export_jobs AS other
-                               WHERE other.tenant_id = tenant AND other.delivery_key = closed.delivery_key
+                               WHERE other.tenant_id = tenant AND other.delivery_key = this_job.delivery_key
                                  AND other.status IN ('Queued', 'Running', 'Delivering', 'Completed')))
            -- The job ran again after the loss was accepted, and found its final name occupied. The file with that name
            -- may be its own, sent after the backup.
@@ -4369,12 +4907,14 @@ END $$;
 REVOKE ALL ON FUNCTION close_job_in_recovery_mode FROM PUBLIC;
 COMMENT ON FUNCTION close_job_in_recovery_mode IS
     'Records a job as delivered when a person has learned that the partner has its file, and marks it with '
-    'delivery_forgotten. This transition is not in allowed_transitions, and is possible only for a job that a restore '
-    'has affected. Returns false if the job does not qualify.';
+    'delivery_forgotten, which says that the database lacks its publish. This transition is not in '
+    'allowed_transitions, and is possible only for a job that a restore has affected. Returns false if the job does '
+    'not qualify.';
 GRANT EXECUTE ON FUNCTION close_job_in_recovery_mode TO waybill_corrector;
 
 CREATE OR REPLACE FUNCTION job_is_consistent(job export_jobs) RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
+    -- Each branch describes a violation, and gives the name of the rule.
     broken text := CASE
         WHEN job.status <> ALL ('{Queued,Running,Delivering,Canceled,Rejected,Stopped,Failed,Completed,OutcomeUnknown}')
             THEN 'status'
@@ -4576,7 +5116,8 @@ REVOKE EXECUTE ON FUNCTION guard_purged() FROM PUBLIC;
 CREATE OR REPLACE FUNCTION guard_purged() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    -- After marking a job as purged, the purge still has to mask a piece's value in the file name.
+    -- After marking a job as purged, the purge still has to mask a piece's value in the file name, which it replaces
+    -- with *** (see sql/pieces/values.sql).
     IF NEW.expected_file_name <> OLD.expected_file_name
        AND NEW.expected_file_name LIKE '%***%'
        AND to_jsonb(NEW) - 'expected_file_name' = to_jsonb(OLD) - 'expected_file_name'
@@ -4594,22 +5135,24 @@ COMMENT ON FUNCTION guard_purged IS
     'Refuses to change or replace a purged job, because its scope and the evidence needed for a decision are gone.';
 
 CREATE OR REPLACE VIEW destination_limits AS
-SELECT own.id AS destination_id, ARRAY[own.id] AS members, (own.rules ->> 'sessions')::bigint AS sessions,
-       own.rules -> 'rate' AS rate
-FROM destinations AS own
-WHERE own.rules ?| '{sessions,rate}'
+SELECT limited.id AS destination_id, ARRAY[limited.id] AS members, (limited.rules ->> 'sessions')::bigint AS sessions,
+       limited.rules -> 'rate' AS rate
+FROM destinations AS limited
+WHERE limited.rules ?| '{sessions,rate}'
 UNION ALL
-SELECT own.id, ARRAY(SELECT id FROM destinations WHERE lower(endpoint) = lower(own.endpoint)),
+SELECT limited.id, ARRAY(SELECT id FROM destinations WHERE lower(endpoint) = lower(limited.endpoint)),
        CASE
            WHEN limiting.one_session_until > statement_timestamp() THEN 1
            ELSE (limiting.rules ->> 'endpoint_sessions')::bigint
        END,
        limiting.rules -> 'endpoint_rate'
-FROM destinations AS own
-JOIN destinations AS limiting ON lower(limiting.endpoint) = lower(own.endpoint)
+FROM destinations AS limited
+JOIN destinations AS limiting ON lower(limiting.endpoint) = lower(limited.endpoint)
 WHERE limiting.rules ?| '{endpoint_sessions,endpoint_rate}' OR limiting.one_session_until > statement_timestamp();
 COMMENT ON VIEW destination_limits IS
-    'Each limit that applies to a destination, with the destinations that count against it.';
+    'Each limit that applies to a destination: its own, and those that any destination has set for its endpoint. '
+    'members are the destinations that count against the limit. sessions is the most concurrent sessions, and rate is '
+    '{"jobs": N, "seconds": S}, for at most N claims in S seconds. Either may be null.';
 GRANT SELECT ON destination_limits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -4617,13 +5160,15 @@ CREATE OR REPLACE FUNCTION exhausted_rates(destination uuid) RETURNS TABLE (rate
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY
-    SELECT bound.rate, oldest.recorded_at + period
-    FROM public.destination_limits AS bound, make_interval(secs => (bound.rate ->> 'seconds')::float8) AS period,
+    -- A limit of N jobs is used up if the period has an Nth newest claim, and has room again when that claim drops out
+    -- of the period. The subquery around clock_timestamp() reads the clock once, so that an index can use the time.
+    SELECT limits.rate, oldest.recorded_at + period
+    FROM public.destination_limits AS limits, make_interval(secs => (limits.rate ->> 'seconds')::float8) AS period,
          LATERAL (SELECT recorded_at FROM public.export_attempt_events AS claimed
-                  WHERE claimed.kind = 'Claimed' AND claimed.detail ->> 'destination_id' = ANY (bound.members::text[])
+                  WHERE claimed.kind = 'Claimed' AND claimed.detail ->> 'destination_id' = ANY (limits.members::text[])
                     AND claimed.recorded_at > (SELECT clock_timestamp()) - period
-                  ORDER BY recorded_at DESC OFFSET (bound.rate ->> 'jobs')::bigint - 1 LIMIT 1) AS oldest
-    WHERE bound.destination_id = destination;
+                  ORDER BY recorded_at DESC OFFSET (limits.rate ->> 'jobs')::bigint - 1 LIMIT 1) AS oldest
+    WHERE limits.destination_id = destination;
 END $$;
 REVOKE ALL ON FUNCTION exhausted_rates FROM PUBLIC;
 COMMENT ON FUNCTION exhausted_rates IS
@@ -4631,25 +5176,26 @@ COMMENT ON FUNCTION exhausted_rates IS
     'at which it allows one again.';
 GRANT EXECUTE ON FUNCTION exhausted_rates TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION exhausted_sessions(destination uuid, who uuid) RETURNS bigint LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION exhausted_sessions(destination uuid, of_holder uuid) RETURNS bigint LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
-        SELECT min(bound.sessions)
-        FROM destination_limits AS bound
-        WHERE bound.destination_id = destination
-          AND bound.sessions <= (
+        SELECT min(limits.sessions)
+        FROM destination_limits AS limits
+        WHERE limits.destination_id = destination
+          AND limits.sessions <= (
               SELECT count(*)
               FROM session_slots AS slot
-              WHERE slot.destination_id = ANY (bound.members)
+              WHERE slot.destination_id = ANY (limits.members)
                 AND slot.expires_at >= clock_timestamp()
-                AND slot.turn < ALL (SELECT turn FROM session_slots WHERE holder = who)
+                -- A holder that has no slot yet is behind all others.
+                AND slot.turn < ALL (SELECT turn FROM session_slots WHERE holder = of_holder)
           )
     );
 END $$;
 REVOKE ALL ON FUNCTION exhausted_sessions FROM PUBLIC;
 COMMENT ON FUNCTION exhausted_sessions IS
-    'Returns the lowest session limit that is used up by the slots ahead of the holder "who", or null if the holder '
-    'may open a session.';
+    'Returns the lowest session limit that is used up by the slots ahead of of_holder, or null if the holder may open '
+    'a session.';
 
 CREATE OR REPLACE FUNCTION admit_claim(destination uuid, attempt uuid, seconds float8) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
@@ -4668,7 +5214,7 @@ COMMENT ON FUNCTION admit_claim IS
     'this many seconds. Other claims at a limited endpoint wait until the caller commits.';
 GRANT EXECUTE ON FUNCTION admit_claim TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION take_session_slot(destination uuid, who uuid, seconds float8, waits boolean) RETURNS boolean
+CREATE OR REPLACE FUNCTION take_session_slot(destination uuid, of_holder uuid, seconds float8, joins_queue boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     admitted boolean;
@@ -4678,22 +5224,22 @@ BEGIN
     END IF;
     PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 1)) FROM destinations WHERE id = destination;
     DELETE FROM session_slots WHERE destination_id = destination AND expires_at < clock_timestamp();
-    admitted := (SELECT exhausted_sessions(destination, who)) IS NULL;
-    IF admitted OR waits THEN
+    admitted := (SELECT exhausted_sessions(destination, of_holder)) IS NULL;
+    IF admitted OR joins_queue THEN
         INSERT INTO session_slots (holder, destination_id, expires_at)
-        VALUES (who, destination, clock_timestamp() + make_interval(secs => seconds))
+        VALUES (of_holder, destination, clock_timestamp() + make_interval(secs => seconds))
         ON CONFLICT (holder) DO UPDATE SET expires_at = excluded.expires_at;
     END IF;
     RETURN admitted;
 END $$;
 REVOKE ALL ON FUNCTION take_session_slot FROM PUBLIC;
 COMMENT ON FUNCTION take_session_slot IS
-    'Takes or renews a session slot for the holder "who". Returns true if the holder may open a session, false if the '
-    'limit is reached, and null if sessions are not limited. With waits, a holder that gets false keeps its place in '
-    'the queue.';
+    'Takes or renews a session slot for of_holder, for this many seconds. Returns true if the holder may open a '
+    'session, false if the limit is reached, and null if sessions are not limited. With joins_queue, a holder that '
+    'gets false keeps its place in the queue.';
 GRANT EXECUTE ON FUNCTION take_session_slot TO waybill_reconciler, waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION pass_session_slot(destination uuid, who uuid, successor uuid, seconds float8) RETURNS boolean
+CREATE OR REPLACE FUNCTION pass_session_slot(destination uuid, of_holder uuid, successor uuid, seconds float8) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     -- This commit need not be durable. If a crash loses it, the slot merely stays with its previous holder until it
@@ -4703,12 +5249,12 @@ BEGIN
     -- Give up the slot if others are queued for one. Also give it up if the limit is shared with other destinations,
     -- because their claims do not queue, so there is no way to see that they are waiting.
     IF EXISTS (
-        SELECT FROM destination_limits AS bound
-        WHERE bound.destination_id = destination
-          AND bound.sessions IS NOT NULL
+        SELECT FROM destination_limits AS limits
+        WHERE limits.destination_id = destination
+          AND limits.sessions IS NOT NULL
           AND (
-              cardinality(bound.members) > 1
-              OR bound.sessions < (
+              cardinality(limits.members) > 1
+              OR limits.sessions < (
                   SELECT count(*)
                   FROM session_slots
                   WHERE destination_id = destination AND expires_at >= clock_timestamp()
@@ -4720,9 +5266,9 @@ BEGIN
     -- The server may allow only one session for an account even though no rule says so. An idle session would then lock
     -- out the account's other destinations, so it is kept only if a new job is ready to use it.
     IF EXISTS (
-        SELECT FROM destinations AS own
-        JOIN destinations AS other ON lower(other.endpoint) = lower(own.endpoint)
-        WHERE own.id = destination AND other.id <> destination
+        SELECT FROM destinations AS limited
+        JOIN destinations AS other ON lower(other.endpoint) = lower(limited.endpoint)
+        WHERE limited.id = destination AND other.id <> destination
     )
     AND NOT EXISTS (
         SELECT FROM export_jobs
@@ -4734,25 +5280,26 @@ BEGIN
         RETURN false;
     END IF;
     UPDATE session_slots SET holder = successor, expires_at = clock_timestamp() + make_interval(secs => seconds)
-    WHERE holder = who AND expires_at >= clock_timestamp();
+    WHERE holder = of_holder AND expires_at >= clock_timestamp();
     RETURN FOUND;
 END $$;
 REVOKE ALL ON FUNCTION pass_session_slot FROM PUBLIC;
 COMMENT ON FUNCTION pass_session_slot IS
-    'Transfers the slot of the holder "who" to successor, which is the next attempt of the same host, or the same '
-    'holder if it keeps an idle session open. Returns false if the slot has expired, or if anybody else may need it.';
+    'Transfers the slot of of_holder to successor, which is the next attempt of the same host, or the same holder if '
+    'it keeps an idle session open. Returns false if the slot has expired, or if anybody else may need it.';
 GRANT EXECUTE ON FUNCTION pass_session_slot TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION detect_session_limit(
-    destination uuid, asking uuid, worker text, login_seconds float8, idle_seconds float8
+    destination uuid, refused_job uuid, worker text, login_seconds float8, idle_seconds float8
 ) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     was_open boolean;
     may_be_open boolean;
 BEGIN
-    -- An attempt that has passed cutoff 2 has certainly logged in. Its session counts as open if it is still running,
-    -- or finished so recently that the session overlapped with the refused login.
+    -- Examine the jobs of the latest 1000 claims at each destination of the endpoint, which bounds the work. An attempt
+    -- that has passed cutoff 2 has certainly logged in. Its session counts as open if it is still running, or finished
+    -- so recently that the session overlapped with the refused login.
     SELECT bool_or(job.delivery_authorized_at IS NOT NULL
                    AND (job.lease_expires_at > clock_timestamp()
                         -- A worker reuses its own idle session with a destination, so that one cannot have caused the
@@ -4760,17 +5307,17 @@ BEGIN
                         OR finished.recorded_at > clock_timestamp() - make_interval(secs =>
                             CASE WHEN job.claimed_by = worker AND job.destination_id = destination THEN login_seconds
                                  ELSE login_seconds + idle_seconds END))),
-           bool_or(job.status = 'Running' AND job.id IS DISTINCT FROM asking)
+           bool_or(job.status = 'Running' AND job.id IS DISTINCT FROM refused_job)
     INTO was_open, may_be_open
-    FROM destinations AS own
-    JOIN destinations AS member ON lower(member.endpoint) = lower(own.endpoint)
+    FROM destinations AS limited
+    JOIN destinations AS sibling ON lower(sibling.endpoint) = lower(limited.endpoint)
     CROSS JOIN LATERAL (SELECT job_id FROM export_attempt_events
-                        WHERE kind = 'Claimed' AND detail ->> 'destination_id' = member.id::text
+                        WHERE kind = 'Claimed' AND detail ->> 'destination_id' = sibling.id::text
                         ORDER BY recorded_at DESC LIMIT 1000) AS claimed
     JOIN export_jobs AS job ON job.id = claimed.job_id
     LEFT JOIN export_attempt_events AS finished
            ON finished.job_id = job.id AND finished.attempt_id = job.attempt_id AND finished.kind = 'Finished'
-    WHERE own.id = destination;
+    WHERE limited.id = destination;
     IF was_open THEN
         UPDATE destinations SET one_session_until = clock_timestamp() + interval '1 day' WHERE id = destination;
         RETURN true;
@@ -4781,13 +5328,17 @@ REVOKE ALL ON FUNCTION detect_session_limit FROM PUBLIC;
 COMMENT ON FUNCTION detect_session_limit IS
     'Called after a refused login, to find out whether the server allows only one session. Returns true if another of '
     'our attempts had a session with the same account at that time, and then limits the endpoint to one session for a '
-    'day. Returns null if other attempts are still running, so that it is too early to tell. asking is the job that '
-    'was refused, login_seconds the time since its login began, and idle_seconds how long workers keep an unused '
-    'session.';
+    'day. Returns null if other attempts are still running, so that it is too early to tell, and otherwise false. '
+    'refused_job is the job whose login was refused, worker the worker that tried it, login_seconds the time since its '
+    'login began, and idle_seconds how long workers keep an unused session.';
 GRANT EXECUTE ON FUNCTION detect_session_limit TO waybill_reconciler, waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION pause_as_asked(destination uuid, wait interval) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    -- This uses the same pause as for an unreachable destination. `pause_failures` counts the failed connections in a
+    -- row, and is at least 1 during a pause. `probe_job_id` is the one job that may test whether the server is back,
+    -- and is cleared so that none does during the wait. `asked_wait_until` keeps a shorter Retry-After from ending a
+    -- longer one.
     UPDATE destinations
     SET asked_wait_until = greatest(asked_wait_until, statement_timestamp() + wait),
         paused_until = greatest(asked_wait_until, statement_timestamp() + wait),
@@ -4802,18 +5353,18 @@ COMMENT ON FUNCTION pause_as_asked IS
     'are sent one at a time, so that the server can turn away at most one of them.';
 GRANT EXECUTE ON FUNCTION pause_as_asked TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION add_wakeup(job uuid, of_priority integer, ready timestamptz) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION add_wakeup(job uuid, of_priority integer, ready_from timestamptz) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     message uuid := gen_random_uuid();
 BEGIN
     INSERT INTO public.outbox (message_id, kind, job_id, created_at)
     VALUES (message, 'ExportReady', job, clock_timestamp());
-    INSERT INTO public.outbox_claims (message_id, priority, ready_at) VALUES (message, of_priority, ready);
+    INSERT INTO public.outbox_claims (message_id, priority, ready_at) VALUES (message, of_priority, ready_from);
 END $$;
 REVOKE ALL ON FUNCTION add_wakeup FROM PUBLIC;
 COMMENT ON FUNCTION add_wakeup IS
-    'Adds a wake-up for a job to the outbox, to be published no earlier than ready. It runs with the privileges of its '
-    'caller. All wake-ups are written through this function.';
+    'Adds a wake-up for a job to the outbox, to be passed on no earlier than ready_from. It runs with the privileges '
+    'of its caller. All wake-ups are written through this function.';
 GRANT EXECUTE ON FUNCTION add_wakeup TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION unconfirmed_positions(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
@@ -4822,6 +5373,8 @@ BEGIN
         SELECT coalesce(range_agg(positions) FILTER (WHERE is_unconfirmed), '{}')
             - coalesce(range_agg(positions) FILTER (WHERE NOT is_unconfirmed), '{}')
         FROM jobs_with_batch(batch), is_unconfirmed_member(job) AS is_unconfirmed
+        -- Only files that have arrived, or may have ('in_doubt'), count. A row that is also in a confirmed one of them
+        -- is not unconfirmed, hence the subtraction.
         WHERE (job).status = 'Completed' OR outcome_of_rows(job) = 'in_doubt'
     );
 END $$;
@@ -4830,10 +5383,10 @@ COMMENT ON FUNCTION unconfirmed_positions IS
     'Returns the positions of those rows of a batch that have reached the partner only in unconfirmed files of an '
     'incomplete set.';
 
-CREATE OR REPLACE FUNCTION unconfirmed_entries(own export_jobs) RETURNS SETOF row_entries
+CREATE OR REPLACE FUNCTION unconfirmed_entries(this_job export_jobs) RETURNS SETOF row_entries
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
-    of_set uuid := set_of(own);
+    of_set uuid := set_of(this_job);
 BEGIN
     -- A purge removes acknowledgments, so the partner may have accepted a purged file. The rows of a set with a purged
     -- job therefore do not count as unconfirmed.
@@ -4842,33 +5395,38 @@ BEGIN
     END IF;
     RETURN QUERY
     SELECT entry.*
-    FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS batch, unconfirmed_positions(batch) AS positions,
+    FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) AS batch,
+         unconfirmed_positions(batch) AS positions,
          LATERAL (
              SELECT * FROM row_entries WHERE batch_id = batch.id AND position <@ positions AND is_current OFFSET 0
          ) AS entry
+    -- A retired ledger is one whose query or row key the destination does not use any more.
     WHERE NOT isempty(positions) AND (SELECT retired_at IS NULL FROM row_records WHERE id = batch.record_id);
 END $$;
 REVOKE ALL ON FUNCTION unconfirmed_entries FROM PUBLIC;
 COMMENT ON FUNCTION unconfirmed_entries IS
     'Returns the ledger entries of the unconfirmed rows in a job''s set, except for rows that have a newer version.';
 
-CREATE OR REPLACE FUNCTION set_is_superseded(own export_jobs) RETURNS boolean
+CREATE OR REPLACE FUNCTION set_is_superseded(this_job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     was_given_up boolean;
 BEGIN
-    IF set_of(own) IS NULL THEN
+    IF set_of(this_job) IS NULL THEN
         RETURN false;
     END IF;
+    -- Giving a set up closes its problem as 'dismissed'. `state` is the delivery's state at that time.
     was_given_up := EXISTS (
         SELECT FROM problems
-        WHERE tenant_id = own.tenant_id
-          AND delivery_key = owed_key(own)
+        WHERE tenant_id = this_job.tenant_id
+          AND delivery_key = main_delivery_key(this_job)
           AND closed_as = 'dismissed'
           AND state IN ('failed', 'rejected')
     );
+    -- A batch can have entries that matter here only if `was_passed` is set. It means that a later batch has taken one
+    -- of its rows, or marked one to be sent again.
     RETURN EXISTS (
-        SELECT FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS batch,
+        SELECT FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) AS batch,
                LATERAL (SELECT unconfirmed_positions(batch) WHERE batch.was_passed) AS unconfirmed (positions),
                LATERAL (
                    SELECT *
@@ -4876,7 +5434,8 @@ BEGIN
                    WHERE batch_id = batch.id AND NOT is_current AND position <@ positions
                    OFFSET 0
                ) AS entry
-        -- `released_by` is set if a person has decided to send the row again.
+        -- `released_by` is set if a person has decided to send the row again. The second alternative finds a row that a
+        -- later file has taken. It does not apply under send = "all", where every file repeats all rows.
         WHERE (entry.released_by IS NOT NULL AND was_given_up)
            OR (batch.send <> 'all' AND (batch_of_sent_row(entry.key)).kind = 'file')
     );
@@ -4901,24 +5460,24 @@ COMMENT ON FUNCTION id_range_of IS
     'previous batch, so the ranges of consecutive batches merge. A row that stays owed through a long outage then '
     'needs only one range.';
 
-CREATE OR REPLACE FUNCTION covers_batch(own row_batches, other row_batches) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
-    SELECT (own).scope_digest = (other).scope_digest AND coalesce((own).period_end >= (other).period_end, true)
-           AND coalesce((own).source_time >= (other).source_time, true)
+CREATE OR REPLACE FUNCTION finds_rows_of(batch row_batches, other row_batches) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
+    SELECT (batch).scope_digest = (other).scope_digest AND coalesce((batch).period_end >= (other).period_end, true)
+           AND coalesce((batch).source_time >= (other).source_time, true)
 $$;
-REVOKE ALL ON FUNCTION covers_batch FROM PUBLIC;
-COMMENT ON FUNCTION covers_batch IS
-    'True if the query of batch `own` can be expected to return the rows that batch `other` found. False if it may '
-    'lack them merely because it has another scope, its period ends earlier, or its source database lagged behind.';
+REVOKE ALL ON FUNCTION finds_rows_of FROM PUBLIC;
+COMMENT ON FUNCTION finds_rows_of IS
+    'True if the query of `batch` can be expected to return the rows that `other` found. False if it may lack them '
+    'merely because it has another scope, its period ends earlier, or its source database lagged behind.';
 
 CREATE OR REPLACE FUNCTION add_owed_rows(
     batch row_batches, keys uuid[], digests bigint[], reason text, surplus boolean DEFAULT false
 )
 RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    span int8multirange := id_range_of(batch);
+    id_range int8multirange := id_range_of(batch);
 BEGIN
     INSERT INTO row_debts (key, batch_id, owed_by, digest, why, seen_by, is_surplus)
-    SELECT key, batch.id, span, digest, reason, batch.id, surplus
+    SELECT key, batch.id, id_range, digest, reason, batch.id, surplus
     FROM unnest(keys, digests) AS one (key, digest)
     ON CONFLICT DO NOTHING;
     UPDATE row_batches SET has_debts = true WHERE id = batch.id AND NOT has_debts AND FOUND;
@@ -4932,10 +5491,11 @@ COMMENT ON FUNCTION add_owed_rows IS
 CREATE OR REPLACE FUNCTION owe_again(batch row_batches, keys uuid[], digests bigint[]) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
-    span int8multirange := id_range_of(batch);
+    id_range int8multirange := id_range_of(batch);
 BEGIN
+    -- A row that is still stored as owed gains this batch as one more that owes it. add_owed_rows inserts the others.
     UPDATE row_debts
-    SET owed_by = owed_by + span, batch_id = least(batch_id, batch.id), balanced_by = NULL,
+    SET owed_by = owed_by + id_range, batch_id = least(batch_id, batch.id), balanced_by = NULL,
         why = CASE WHEN batch.holds_returned THEN 'held' ELSE why END
     WHERE key = ANY (keys);
     UPDATE row_batches SET has_debts = true WHERE id = batch.id AND FOUND;
@@ -4946,10 +5506,10 @@ COMMENT ON FUNCTION owe_again IS
     'Makes rows that a batch had taken owed again, because they did not arrive or a person has decided to send them '
     'again.';
 
-CREATE OR REPLACE FUNCTION link_owed_rows(of_record integer, keys uuid[]) RETURNS void
+CREATE OR REPLACE FUNCTION link_owed_rows(of_ledger integer, keys uuid[]) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
-    send_rule text := (SELECT send FROM row_records WHERE id = of_record);
+    send_rule text := (SELECT send FROM row_records WHERE id = of_ledger);
 BEGIN
     UPDATE row_debts AS owed_row
     SET (carried_by, position) = (
@@ -4957,8 +5517,11 @@ BEGIN
         FROM row_entries AS entry
         WHERE entry.key = owed_row.key
           AND is_current
+          -- Under 'once', any version of the row counts. Otherwise the entry must have the owed values, or come from a
+          -- batch that read the row later.
           AND (send_rule = 'once' OR entry.digest = owed_row.digest OR entry.batch_id > owed_row.seen_by)
     )
+    -- A row with neither a link nor a current entry would not change, so it is not written.
     WHERE key = ANY (keys)
       AND (carried_by IS NOT NULL OR (SELECT true FROM row_entries WHERE key = owed_row.key AND is_current));
 END $$;
@@ -4967,44 +5530,45 @@ COMMENT ON FUNCTION link_owed_rows IS
     'Points each of these owed rows to the batch that currently has it, in the owed version or a newer one. If no '
     'batch has it, the link is cleared.';
 
-CREATE OR REPLACE FUNCTION mark_owed_rows_seen(own row_batches, keys uuid[], digests bigint[]) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION mark_owed_rows_seen(batch row_batches, keys uuid[], digests bigint[]) RETURNS void
+LANGUAGE plpgsql AS $$
 BEGIN
     -- This statement only updates existing rows. It is written as an upsert because ON CONFLICT always finds a row by
     -- its index, whatever the planner estimates for the table's size.
     INSERT INTO row_debts AS owed_row (key, batch_id, owed_by, digest, why, seen_by, carried_by, position)
-    SELECT DISTINCT ON (one.key) one.key, own.id, '{}', one.digest, 'due', own.id, entry.batch_id, entry.position
+    SELECT DISTINCT ON (one.key) one.key, batch.id, '{}', one.digest, 'due', batch.id, entry.batch_id, entry.position
     FROM unnest(keys, digests) AS one (key, digest)
-    CROSS JOIN LATERAL (SELECT FROM row_debts WHERE key = one.key AND batch_id <> own.id LIMIT 1) AS owed
+    CROSS JOIN LATERAL (SELECT FROM row_debts WHERE key = one.key AND batch_id <> batch.id LIMIT 1) AS owed
     LEFT JOIN LATERAL (
         SELECT batch_id, position
         FROM row_entries
-        WHERE key = one.key AND is_current AND (own.send = 'once' OR digest = one.digest OR batch_id = own.id)
+        WHERE key = one.key AND is_current AND (batch.send = 'once' OR digest = one.digest OR batch_id = batch.id)
         LIMIT 1
     ) AS entry ON true
     ON CONFLICT (key) DO UPDATE
-    SET seen_by = own.id, is_missing = false, digest = excluded.digest, carried_by = excluded.carried_by,
+    SET seen_by = batch.id, is_missing = false, digest = excluded.digest, carried_by = excluded.carried_by,
         position = excluded.position,
         balanced_by = CASE
-            WHEN own.kind = 'skip' OR owed_row_is_blocked(owed_row, excluded.digest) THEN owed_row.balanced_by
+            WHEN batch.kind = 'skip' OR owed_row_is_blocked(owed_row, excluded.digest) THEN owed_row.balanced_by
         END,
         why = CASE
-            WHEN own.kind = 'skip' OR owed_row_is_blocked(owed_row, excluded.digest) THEN owed_row.why
+            WHEN batch.kind = 'skip' OR owed_row_is_blocked(owed_row, excluded.digest) THEN owed_row.why
             ELSE 'due'
         END;
 END $$;
 REVOKE ALL ON FUNCTION mark_owed_rows_seen FROM PUBLIC;
 COMMENT ON FUNCTION mark_owed_rows_seen IS
-    'Records that a batch''s query has returned these rows. For each one that another batch had found and that is '
-    'still owed, the returned version becomes the owed one. The row becomes due, unless it is blocked or the batch is '
+    'Records that a batch''s query has selected these rows. For each one that another batch had found and that is '
+    'still owed, the selected version becomes the owed one. The row becomes due, unless it is blocked or the batch is '
     'a skip.';
 
-CREATE OR REPLACE FUNCTION owed_row_is_blocked(debt row_debts, offered bigint) RETURNS boolean LANGUAGE sql IMMUTABLE
-    RETURN (debt).why = 'unsure' OR ((debt).why IN ('held', 'late') AND (debt).digest = offered);
+CREATE OR REPLACE FUNCTION owed_row_is_blocked(owed_row row_debts, offered_digest bigint) RETURNS boolean LANGUAGE sql IMMUTABLE
+    RETURN (owed_row).why = 'unsure' OR ((owed_row).why IN ('held', 'late') AND (owed_row).digest = offered_digest);
 REVOKE ALL ON FUNCTION owed_row_is_blocked FROM PUBLIC;
 COMMENT ON FUNCTION owed_row_is_blocked IS
-    'True if no build may take an owed row, where `offered` is the digest of the values that the query has returned. A '
-    'row that may have been sent already is always blocked. One that is on hold or late is blocked until its values '
-    'change.';
+    'True if no build may take an owed row, where `offered_digest` is the digest of the values that the query has '
+    'returned. A row that may have been sent already is always blocked. One that is on hold or late is blocked until '
+    'its values change.';
 
 CREATE OR REPLACE FUNCTION arrived_rows(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -5020,9 +5584,11 @@ COMMENT ON FUNCTION arrived_rows IS
     'Returns the positions of those rows of a batch that have arrived. For a finished skip, these are the rows that a '
     'person has written off.';
 
-CREATE OR REPLACE FUNCTION batches_delivering_owed_rows(of_record integer) RETURNS TABLE (payer bigint, arrived int4multirange)
+CREATE OR REPLACE FUNCTION batches_delivering_owed_rows(of_ledger integer) RETURNS TABLE (payer bigint, arrived int4multirange)
 LANGUAGE plpgsql STABLE ROWS 1 AS $$
 BEGIN
+    -- The loop steps through the distinct values of `carried_by` with one index lookup each, instead of reading all
+    -- owed rows. A queued piece is left out only to save time, since none of its rows can have arrived.
     payer := 0;
     LOOP
         payer := (SELECT min(carried_by) FROM row_debts WHERE carried_by > payer);
@@ -5030,7 +5596,7 @@ BEGIN
         arrived := (
             SELECT arrived_rows(batch)
             FROM row_batches AS batch
-            WHERE id = payer AND record_id = of_record AND NOT is_queued_piece(job_id)
+            WHERE id = payer AND record_id = of_ledger AND NOT is_queued_piece(job_id)
         );
         IF NOT isempty(arrived) THEN
             RETURN NEXT;
@@ -5043,16 +5609,16 @@ COMMENT ON FUNCTION batches_delivering_owed_rows IS
     'the positions that have arrived. The rows at those positions are not owed, even before update_owed_rows has '
     'deleted them from row_debts.';
 
-CREATE OR REPLACE FUNCTION owed_rows_in(of_record integer) RETURNS SETOF row_debts LANGUAGE sql STABLE AS $$
+CREATE OR REPLACE FUNCTION owed_rows_in(of_ledger integer) RETURNS SETOF row_debts LANGUAGE sql STABLE AS $$
     SELECT owed_row.*
     FROM public.row_batches AS origin
     JOIN public.row_debts AS owed_row ON owed_row.batch_id = origin.id
-    WHERE origin.record_id = of_record
+    WHERE origin.record_id = of_ledger
       AND origin.has_debts
       -- The subquery runs once, and maps each batch's id to its positions that have arrived.
       AND NOT coalesce(
           owed_row.position <@ (
-              (SELECT jsonb_object_agg(payer, arrived) FROM public.batches_delivering_owed_rows(of_record))
+              (SELECT jsonb_object_agg(payer, arrived) FROM public.batches_delivering_owed_rows(of_ledger))
                   ->> carried_by::text
           )::int4multirange,
           false
@@ -5071,6 +5637,8 @@ BEGIN
     THEN
         RETURN '{}';
     END IF;
+    -- These are the positions that the ledger still counts as sent, less those that can still arrive. The ranges may
+    -- have no upper end, so the intersection (`*`) cuts them to the rows that the batch has read.
     RETURN (batch.applied - (status_of_batch(batch)).held) * int4multirange(int4range(0, batch.rows_read));
 END $$;
 REVOKE ALL ON FUNCTION rows_to_owe_again FROM PUBLIC;
@@ -5078,13 +5646,15 @@ COMMENT ON FUNCTION rows_to_owe_again IS
     'Returns the positions of those rows of a batch that did not arrive, and that the ledger does not yet list as owed '
     'again. The next build records them as owed. Until then, a replacement can send the kept file.';
 
-CREATE OR REPLACE FUNCTION report_stuck_owed_rows(of_record integer) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION report_stuck_owed_rows(of_ledger integer) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
+    -- `is_about_rows` says that the problem reports nothing new about the file, so it does not undo an earlier decision
+    -- to give the file up.
     INSERT INTO problems (tenant_id, destination_id, delivery_key, is_about_rows)
     SELECT job.tenant_id, job.destination_id, job.delivery_key, true
     FROM row_batches AS origin
     JOIN export_jobs AS job ON job.id = origin.job_id
-    WHERE record_id = of_record
+    WHERE record_id = of_ledger
       AND has_debts
       AND (rows_dropped > 0 OR (SELECT true FROM rows_owed_by(origin) WHERE needs_person LIMIT 1))
       -- This check prevents a deadlock. ON CONFLICT alone would wait for a transaction that is changing the open
@@ -5099,13 +5669,13 @@ COMMENT ON FUNCTION report_stuck_owed_rows IS
     'Opens a problem for each delivery of a ledger with owed rows that will not be sent until a person acts, or whose '
     'builder reported fewer rows than it received.';
 
-CREATE OR REPLACE FUNCTION batches_of_delivery(tenant uuid, key text) RETURNS SETOF row_batches
+CREATE OR REPLACE FUNCTION batches_of_delivery(tenant uuid, of_key text) RETURNS SETOF row_batches
 LANGUAGE plpgsql STABLE ROWS 2 AS $$
 BEGIN
     RETURN QUERY
     SELECT batch.*
     FROM export_jobs AS job, LATERAL (SELECT * FROM row_batches WHERE job_id = job.id OFFSET 0) AS batch
-    WHERE job.tenant_id = tenant AND job.delivery_key = key AND batch.send <> 'all';
+    WHERE job.tenant_id = tenant AND job.delivery_key = of_key AND batch.send <> 'all';
 END $$;
 REVOKE ALL ON FUNCTION batches_of_delivery FROM PUBLIC;
 COMMENT ON FUNCTION batches_of_delivery IS
@@ -5117,6 +5687,7 @@ LANGUAGE sql STABLE AS $$
     -- The three branches find the stored owed rows of an ordinary batch, those of a piece's batch, and the rows that
     -- did not arrive but are not yet stored as owed.
     SELECT key, CASE WHEN is_missing THEN 'missing' ELSE why END, needs_person,
+           -- This is `is_carried`: another batch has the row, is not settled, and has no rows that failed to arrive.
            coalesce(
                carried_by <@ (
                    SELECT range_agg(int8range(id, id + 1))
@@ -5130,6 +5701,8 @@ LANGUAGE sql STABLE AS $$
            ),
            is_surplus AND batch_id = batch.id AND NOT needs_person
     FROM public.owed_rows_in(batch.record_id)
+    -- As a subquery, this test runs once and can skip the whole branch. `owed_by @> batch.id` implies the two
+    -- comparisons before it, which are there because an index can use them.
     WHERE (SELECT NOT public.is_batch_of_piece(batch))
       AND batch_id <= batch.id
       AND upper(owed_by) > batch.id
@@ -5167,6 +5740,8 @@ BEGIN
             batch.kind = 'skip'
             OR EXISTS (SELECT FROM jobs_with_batch(batch) WHERE outcome_of_rows(job) = 'arrived')
                 AND NOT (status_of_batch(batch)).is_open
+            -- A batch without rows needs no file if its job had nothing to send, or is a run (`last_piece` is set),
+            -- whose pieces have batches of their own.
             OR batch.rows_taken = 0
                 AND EXISTS (
                     SELECT FROM export_jobs
@@ -5188,8 +5763,9 @@ BEGIN
         AND (
             batch.built_at IS NOT NULL
             -- If a build broke off, it is unknown which rows it would have found. They are accounted for only if a
-            -- later batch has queried the same span of time and has arrived. That does not apply to a query that uses
-            -- :period_start, which hides older rows.
+            -- later batch has queried the same span of time (from `since` to `covers_until`) and has arrived. That does
+            -- not apply if the query of the active version (`in_force_since`) uses :period_start, which hides older
+            -- rows.
             OR EXISTS (
                 SELECT FROM row_batches AS later
                 WHERE record_id = batch.record_id
@@ -5222,13 +5798,15 @@ BEGIN
     IF batch.returned_at IS NULL AND NOT batch.was_passed AND NOT batch.has_debts THEN
         RETURN;
     END IF;
+    -- The owed rows are grouped by the batch that has taken them since, so that its status is computed only once. Those
+    -- that have arrived in that batch are then left out.
     RETURN QUERY
     SELECT one.key, CASE WHEN one.is_missing THEN 'missing' ELSE one.why END, one.needs_person,
            coalesce(carrying_batch.is_open, false)
     FROM (
         SELECT (owed_row).carried_by, array_agg(owed_row) AS owed_rows
         FROM (
-            SELECT (SELECT own FROM row_debts AS own WHERE own.key = entry.key) AS owed_row
+            SELECT (SELECT stored FROM row_debts AS stored WHERE stored.key = entry.key) AS owed_row
             FROM row_entries AS entry
             WHERE batch_id = batch.id
             OFFSET 0
@@ -5253,17 +5831,18 @@ COMMENT ON FUNCTION owed_rows_of_piece IS
     'Returns the owed rows of a piece''s batch, for rows_owed_by. It looks them up by their keys, because the batches '
     'of thousands of other pieces may have owed rows too.';
 
-CREATE OR REPLACE FUNCTION pieces_owe_rows(run uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION pieces_owe_rows(of_run uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN EXISTS (
         SELECT FROM export_jobs AS piece,
                LATERAL (
                    SELECT batch
                    FROM row_batches AS batch
+                   -- A delivered piece can owe rows only if its batch has one of these two marks.
                    WHERE job_id = piece.id AND (piece.status <> 'Completed' OR was_passed OR has_debts)
                    OFFSET 0
-               ) AS own
-        WHERE piece_of = run AND EXISTS (SELECT FROM rows_owed_by(batch) OFFSET 0)
+               ) AS piece_batch
+        WHERE piece_of = of_run AND EXISTS (SELECT FROM rows_owed_by(batch) OFFSET 0)
     );
 END $$;
 REVOKE ALL ON FUNCTION pieces_owe_rows FROM PUBLIC;
@@ -5319,6 +5898,9 @@ BEGIN
         -- After a restore, a job may build its file again, and then find at the partner the file that it had sent in
         -- the lost time. A person closes it as delivered (`delivery_forgotten`). The file that arrived has other rows
         -- than the new build, so the rows of the new build do not count as sent.
+        --
+        -- That case shows as a job that never passed cutoff 2, and whose batch began after a loss was accepted, either
+        -- for this job or for all jobs.
         RETURN CASE
             WHEN job.delivery_forgotten
                 AND job.delivery_authorized_at IS NULL
@@ -5341,14 +5923,17 @@ BEGIN
             ) THEN 'arrived'
             ELSE 'in_doubt'
         END;
+    -- A job that was canceled, stopped or rejected has sent nothing. If a job has failed and another job of its key has
+    -- completed, only the file of that one counts.
     ELSIF job.status <> 'Failed' OR EXISTS (
         SELECT FROM export_jobs
         WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND status = 'Completed'
     ) THEN
         RETURN 'returned';
     END IF;
-    -- The job is recorded as failed, but a later check of the partner's server, or a replacement, may have seen its
-    -- file there. The rows are then unconfirmed, even if a person has dismissed the problem.
+    -- The job is recorded as failed, but its file may have been seen on the partner's server since. A later check
+    -- reports that as a contradiction, and a replacement by failing as 'OriginalDelivered'. The rows may then have
+    -- arrived, even if a person has given the delivery up.
     IF (
         EXISTS (
             SELECT FROM events WHERE job_id = job.id AND type = 'job.contradicted' AND detail ->> 'status' = 'Failed'
@@ -5387,6 +5972,7 @@ DECLARE
     arrived int4multirange;
     unsettled int4multirange;
 BEGIN
+    -- Other kinds of batch have no jobs. One that is not finished by `expires_at` is undone, and keeps no rows.
     IF batch.kind <> 'file' THEN
         is_open := batch.built_at IS NULL AND batch.expires_at > statement_timestamp();
         held := CASE WHEN is_open OR batch.built_at IS NOT NULL THEN batch.held ELSE '{}' END;
@@ -5420,11 +6006,11 @@ COMMENT ON FUNCTION status_of_batch IS
     'from the present state of its jobs. The stored columns are only as recent as the batch''s last review.';
 GRANT EXECUTE ON FUNCTION status_of_batch TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION entries_of_row(row_digest uuid) RETURNS SETOF row_entries LANGUAGE sql STABLE
+CREATE OR REPLACE FUNCTION entries_of_row(of_key uuid) RETURNS SETOF row_entries LANGUAGE sql STABLE
 BEGIN ATOMIC
-    SELECT * FROM row_entries WHERE key = row_digest AND is_current
+    SELECT * FROM row_entries WHERE key = of_key AND is_current
     UNION ALL
-    SELECT * FROM row_entries WHERE key = row_digest AND NOT is_current;
+    SELECT * FROM row_entries WHERE key = of_key AND NOT is_current;
 END;
 REVOKE ALL ON FUNCTION entries_of_row FROM PUBLIC;
 COMMENT ON FUNCTION entries_of_row IS
@@ -5438,32 +6024,34 @@ BEGIN
     IF set_is_superseded(job) THEN
         RETURN 'overtaken';
     END IF;
+    -- Any one obstacle is enough, so max merely picks one. A file for which a ledger has no batch may only be sent as a
+    -- resend, and not under 'changes', where nothing would show whether its values are outdated.
     RETURN (
         SELECT max(
             CASE
-                WHEN carried.batch_id IS NOT NULL
-                    THEN obstacle_of_rows(carried.batch_id, carried.positions, job.resends IS NOT NULL)
+                WHEN in_file.batch_id IS NOT NULL
+                    THEN obstacle_of_rows(in_file.batch_id, in_file.positions, job.resends IS NOT NULL)
                 WHEN job.resends IS NULL OR ledger.send = 'changes' THEN 'unrecorded'
             END
         )
         FROM row_records AS ledger
-        LEFT JOIN rows_in_file_of(job) AS carried
-            ON ledger.id = (SELECT record_id FROM row_batches WHERE id = carried.batch_id)
+        LEFT JOIN rows_in_file_of(job) AS in_file
+            ON ledger.id = (SELECT record_id FROM row_batches WHERE id = in_file.batch_id)
         WHERE ledger.destination_id = job.destination_id AND ledger.retired_at IS NULL AND ledger.send <> 'all'
     );
 END $$;
 REVOKE ALL ON FUNCTION obstacle_of_rows_in FROM PUBLIC;
 COMMENT ON FUNCTION obstacle_of_rows_in IS
     'Returns why the destination''s active ledgers forbid sending the file that a job has built or kept, or null if '
-    'they allow it. The code is overtaken if the job''s set is superseded, unrecorded if a ledger has no batch for the '
-    'file, or one of the codes of obstacle_of_rows.';
+    'they allow it. The code is overtaken if completing the job''s set could duplicate a row (set_is_superseded), '
+    'unrecorded if a ledger has no batch for the file, or one of the codes of obstacle_of_rows.';
 GRANT EXECUTE ON FUNCTION obstacle_of_rows_in TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION obstacle_of_rows(named bigint, positions int4multirange, is_resend boolean) RETURNS text
+CREATE OR REPLACE FUNCTION obstacle_of_rows(of_batch bigint, positions int4multirange, is_resend boolean) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    batch row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
     send_rule text := (SELECT send FROM row_records WHERE id = batch.record_id);
 BEGIN
     IF send_rule = 'all' THEN
@@ -5475,53 +6063,60 @@ BEGIN
     ELSIF is_resend THEN
         -- A resend repeats rows on purpose, but never an older version.
         RETURN CASE WHEN send_rule = 'changes' AND batch.was_passed AND EXISTS (
-            SELECT FROM row_entries AS own, entries_of_row(own.key) AS other
-            WHERE own.batch_id = named AND NOT own.is_current AND own.position <@ positions
+            SELECT FROM row_entries AS entry, entries_of_row(entry.key) AS other
+            WHERE entry.batch_id = of_batch AND NOT entry.is_current AND entry.position <@ positions
               -- `+ 0` keeps the planner from using an index on batch_id. If its statistics do not include the later
               -- batches yet, it might otherwise read all of them for each row.
-              AND other.batch_id + 0 > named AND other.digest IS DISTINCT FROM own.digest
+              AND other.batch_id + 0 > of_batch AND other.digest IS DISTINCT FROM entry.digest
               AND other.position <@ (SELECT held FROM row_batches WHERE id = other.batch_id)) THEN 'outdated' END;
     ELSIF batch.was_passed AND EXISTS (
-        SELECT FROM row_entries AS own
-        WHERE batch_id = named AND NOT is_current AND position <@ positions
+        SELECT FROM row_entries AS entry
+        WHERE batch_id = of_batch AND NOT is_current AND position <@ positions
           AND (
               released_by IS NOT NULL
-              OR EXISTS (SELECT FROM active_entries_of_row(own.key) WHERE batch_id + 0 > named)
+              OR EXISTS (SELECT FROM active_entries_of_row(entry.key) WHERE batch_id + 0 > of_batch)
           )
     ) THEN
         RETURN 'decided';
+    -- This batch may have taken rows that were owed again, and whose first file has turned up since. The cheap test for
+    -- any such file comes first, so that the rows are rarely compared.
     ELSIF EXISTS (
-        SELECT FROM row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at AND id <> named
+        SELECT FROM row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at AND id <> of_batch
     ) THEN
         RETURN CASE WHEN EXISTS (
-            SELECT FROM row_entries AS own, active_entries_of_row(own.key) AS other
-            WHERE own.batch_id = named AND own.position <@ positions AND other.batch_id <> named
-              AND (send_rule = 'once' OR other.digest = own.digest OR other.batch_id > named)
+            SELECT FROM row_entries AS entry, active_entries_of_row(entry.key) AS other
+            WHERE entry.batch_id = of_batch AND entry.position <@ positions AND other.batch_id <> of_batch
+              AND (send_rule = 'once' OR other.digest = entry.digest OR other.batch_id > of_batch)
               AND (SELECT revived_at FROM row_batches WHERE id = other.batch_id) > batch.began_at) THEN 'arrived' END;
     END IF;
     RETURN NULL;
 END $$;
 REVOKE ALL ON FUNCTION obstacle_of_rows FROM PUBLIC;
 COMMENT ON FUNCTION obstacle_of_rows IS
-    'Returns why the rows at these positions of batch `named` must not be sent, or null if they may. unrecorded: the '
-    'batch is unfinished, or was built without filtering out sent rows. returned: some of the rows are owed again. '
-    'outdated: a resend would repeat an older version of a row. decided: a person has since skipped a row, or marked '
-    'it to be sent again. arrived: a row has turned out to have arrived in another file, or may have.';
+    'Returns why the rows at these positions of batch `of_batch` must not be sent, or null if they may. unrecorded: '
+    'the batch is unfinished, or was built without filtering out sent rows. returned: some of the rows are owed again. '
+    'outdated: a resend would repeat an older version of a row. decided: a later batch, such as a write-off, has taken '
+    'a row, or a person has marked it to be sent again. arrived: a row has turned out to have arrived in another file, '
+    'or may have.';
 GRANT EXECUTE ON FUNCTION obstacle_of_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION row_conditions(job export_jobs, rules jsonb) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
+    -- `source_notes` has the latest build's warnings about the source, and `query_checks.fault` a query's error.
     has_notes boolean := EXISTS (SELECT FROM source_notes WHERE destination_id = job.destination_id)
         OR EXISTS (SELECT FROM query_checks WHERE destination_id = job.destination_id AND fault IS NOT NULL);
-    has_one_receiver boolean := rules ? 'rows' OR rules @> '{"keeping": {"approval": true}}';
+    -- The receiver is the account and folder that get the files. A ledger or an approval is valid for only one.
+    needs_one_receiver boolean := rules ? 'rows' OR rules @> '{"keeping": {"approval": true}}';
+    -- These are the versions of the destination that a worker serves without some of the required protection.
     unprotected text[] := ARRAY(SELECT version_digest FROM protection_gaps(job.destination_id) WHERE missing <> '{}');
     active destination_versions;
 BEGIN
-    IF NOT (has_notes OR has_one_receiver OR unprotected <> '{}') THEN
+    IF NOT (has_notes OR needs_one_receiver OR unprotected <> '{}') THEN
         RETURN NULL;
     END IF;
+    -- `in_force_since` marks the active version.
     SELECT * INTO active
     FROM destination_versions
     WHERE destination_id = job.destination_id AND in_force_since IS NOT NULL;
@@ -5535,9 +6130,9 @@ BEGIN
         'misdirected_versions', ARRAY(
             SELECT digest
             FROM destination_versions
-            WHERE has_one_receiver AND destination_id = job.destination_id AND receiver <> active.receiver
+            WHERE needs_one_receiver AND destination_id = job.destination_id AND receiver <> active.receiver
         ),
-        'waits', CASE WHEN has_one_receiver THEN why_rows_wait(job.destination_id) END,
+        'waits', CASE WHEN needs_one_receiver THEN why_rows_wait(job.destination_id) END,
         'obstacle', CASE
             WHEN job.status = 'Queued' AND EXISTS (SELECT FROM kept_files WHERE job_id = job.id AND is_fixed)
                 THEN obstacle_of_rows_in(job)
@@ -5547,22 +6142,26 @@ END $$;
 REVOKE ALL ON FUNCTION row_conditions FROM PUBLIC;
 COMMENT ON FUNCTION row_conditions IS
     'Returns the part of job_conditions that concerns the ledger, the source and the protection of files (encryption, '
-    'signing and approval), or null if none of that applies. `rules` are the rules of the job''s destination.';
+    'signing and approval), or null if none of that applies. `rules` are the rules of the job''s destination. In the '
+    'result, `queries` has the ledger rules of each query, and `query_digest` identifies the active version''s '
+    'queries. `missing_protection` is what even the best-equipped worker lacks. `waits` is a code of why_rows_wait, '
+    'and `obstacle` one of obstacle_of_rows_in.';
 GRANT EXECUTE ON FUNCTION row_conditions TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION guard_rows(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION guard_rows(this_job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     obstacle text;
 BEGIN
     -- This lock prevents a race with a review, which makes rows owed again. Either the review waits and then sees that
     -- this job is being sent, or it has committed before the next statement checks the rows.
-    PERFORM FROM row_records WHERE destination_id = changed.destination_id AND retired_at IS NULL ORDER BY id FOR SHARE;
+    PERFORM FROM row_records WHERE destination_id = this_job.destination_id AND retired_at IS NULL
+    ORDER BY id FOR SHARE;
     IF FOUND THEN
-        obstacle := coalesce(why_rows_wait(changed.destination_id), obstacle_of_rows_in(changed));
+        obstacle := coalesce(why_rows_wait(this_job.destination_id), obstacle_of_rows_in(this_job));
     END IF;
     IF obstacle IS NOT NULL THEN
-        RAISE EXCEPTION 'the rows of job % must not leave (%)', changed.id, obstacle USING ERRCODE = 'WB010';
+        RAISE EXCEPTION 'the rows of job % must not leave (%)', this_job.id, obstacle USING ERRCODE = 'WB010';
     END IF;
 END $$;
 REVOKE ALL ON FUNCTION guard_rows FROM PUBLIC;
@@ -5570,8 +6169,8 @@ COMMENT ON FUNCTION guard_rows IS
     'Raises an error at cutoff 2 if the ledger has not assigned a file''s rows to that file, has taken them back '
     'since, or is waiting for a person''s decision.';
 
-CREATE OR REPLACE FUNCTION filters_sent_rows(of_record integer) RETURNS boolean LANGUAGE sql STABLE
-    RETURN (SELECT send <> 'all' FROM public.row_records WHERE id = of_record);
+CREATE OR REPLACE FUNCTION filters_sent_rows(of_ledger integer) RETURNS boolean LANGUAGE sql STABLE
+    RETURN (SELECT send <> 'all' FROM public.row_records WHERE id = of_ledger);
 REVOKE ALL ON FUNCTION filters_sent_rows FROM PUBLIC;
 COMMENT ON FUNCTION filters_sent_rows IS
     'True if a ledger keeps rows that were already sent out of later files. Under send = "all" every file has all rows '
@@ -5595,7 +6194,7 @@ COMMENT ON FUNCTION batch_of_sent_row IS
 CREATE OR REPLACE FUNCTION why_rows_wait(destination uuid) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    RETURN (SELECT wait FROM row_records AS known, why_ledger_waits(known) AS wait
+    RETURN (SELECT wait FROM row_records AS ledger, why_ledger_waits(ledger) AS wait
             WHERE destination_id = destination AND retired_at IS NULL AND send <> 'all' AND wait IS NOT NULL
             ORDER BY wait <> 'restored', wait = 'earlier_files', wait LIMIT 1);
 END $$;
@@ -5606,19 +6205,21 @@ COMMENT ON FUNCTION why_rows_wait IS
 GRANT EXECUTE ON FUNCTION why_rows_wait TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION why_ledger_waits(known row_records) RETURNS text LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION why_ledger_waits(ledger row_records) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN CASE WHEN NOT history_is_known(NULL, known.known_system, known.known_timeline, true) THEN 'restored'
-                WHEN known.receiver <> active_receiver(known.destination_id) THEN 'other_receiver'
-                WHEN known.question IS NOT NULL THEN known.question
-                WHEN known.lacks_earlier_files THEN 'earlier_files' END;
+    RETURN CASE WHEN NOT history_is_known(NULL, ledger.known_system, ledger.known_timeline, true) THEN 'restored'
+                WHEN ledger.receiver <> active_receiver(ledger.destination_id) THEN 'other_receiver'
+                WHEN ledger.question IS NOT NULL THEN ledger.question
+                WHEN ledger.lacks_earlier_files THEN 'earlier_files' END;
 END $$;
 REVOKE ALL ON FUNCTION why_ledger_waits FROM PUBLIC;
 COMMENT ON FUNCTION why_ledger_waits IS
     'Returns why a ledger may be wrong about which rows the partner has, or null if it can be trusted. restored: the '
     'database was restored or has failed over. other_receiver: the destination delivers to another account or folder. '
-    'earlier_files: the ledger may lack rows that were sent or written off. Any other code is the open question in '
-    'row_records.question.';
+    'earlier_files: the ledger may lack rows that were sent or written off. Any other code is a question that a person '
+    'has yet to answer (row_records.question). other_source: the query reads another database. other_key_type: the '
+    'key''s columns have other types. takeover: this destination may replace an earlier one. purged: a new scope could '
+    'select rows that were sent and then purged from the ledger.';
 
 CREATE OR REPLACE FUNCTION active_receiver(destination uuid) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -5631,28 +6232,32 @@ REVOKE ALL ON FUNCTION active_receiver FROM PUBLIC;
 COMMENT ON FUNCTION active_receiver IS
     'Returns the account and folder to which a destination''s active version delivers.';
 
-CREATE OR REPLACE FUNCTION watermark(of_record integer, scope bytea) RETURNS timestamptz
+CREATE OR REPLACE FUNCTION watermark(of_ledger integer, scope bytea) RETURNS timestamptz
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     first_unsettled timestamptz;
     latest timestamptz;
 BEGIN
     -- The watermark must not pass a batch that is unsettled, or whose undelivered rows are not yet stored as owed. Each
-    -- batch's status is computed here, because only a review updates the stored one. A preview thus gets the same
-    -- answer as a build.
+    -- batch's status is computed here, because the stored one is updated only when the ledger is reviewed. A preview,
+    -- which writes nothing, thus gets the same result as a build.
     SELECT coalesce(min(began_at), 'infinity') INTO first_unsettled
     FROM row_batches AS batch, status_of_batch(batch) AS present
-    WHERE record_id = of_record AND (batch.is_open OR batch.held <> applied) AND (rows_taken > 0 OR built_at IS NULL)
+    WHERE record_id = of_ledger AND (batch.is_open OR batch.held <> applied) AND (rows_taken > 0 OR built_at IS NULL)
       AND (present.is_open OR NOT applied * int4multirange(int4range(0, rows_read)) <@ present.held);
     SELECT (batch).covers_until
     INTO latest
     FROM (
         SELECT batch
         FROM row_batches AS batch
-        WHERE record_id = of_record
+        WHERE record_id = of_ledger
           AND scope_digest = scope
           AND covers_until < first_unsettled
+          -- A batch that was still reading when the unsettled one began may have left rows to it. A batch without
+          -- `since` has run no query, so that does not apply.
           AND (built_at < first_unsettled OR since IS NULL)
+        -- `OFFSET 0` keeps the costly test below outside this subquery, so that it runs on the newest batches first and
+        -- stops at the first one that has arrived.
         ORDER BY covers_until DESC OFFSET 0
     ) AS earlier
     WHERE batch_has_arrived(batch)
@@ -5664,31 +6269,31 @@ COMMENT ON FUNCTION watermark IS
     'Returns the time up to which builds have found the rows of this scope, or 1970 if there is no such time yet.';
 GRANT EXECUTE ON FUNCTION watermark TO waybill_api, waybill_worker;
 
-CREATE OR REPLACE FUNCTION delivered_until(of_record integer, scope bytea) RETURNS timestamptz
+CREATE OR REPLACE FUNCTION delivered_until(of_ledger integer, scope bytea) RETURNS timestamptz
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     owed_since timestamptz;
-    withdrawn timestamptz := withdrawn_since(of_record, scope);
+    withdrawn timestamptz := withdrawn_since(of_ledger, scope);
 BEGIN
     -- Late rows, and rows that may have been sent already, wait for a decision and do not keep the watermark back.
     SELECT min(since)
     INTO owed_since
     FROM row_batches AS origin
-    WHERE record_id = of_record
+    WHERE record_id = of_ledger
       AND has_debts
       AND scope_digest = scope
       AND EXISTS (
-          SELECT FROM owed_rows_in(of_record) WHERE batch_id = origin.id AND why NOT IN ('late', 'unsure') OFFSET 0
+          SELECT FROM owed_rows_in(of_ledger) WHERE batch_id = origin.id AND why NOT IN ('late', 'unsure') OFFSET 0
       );
-    -- A withdrawn row must be found if it comes back. If the destination has no daily balance to do that, each build
-    -- reads back far enough.
+    -- A withdrawn row must be found if it comes back. If the destination has no daily balance (`balance_seconds`) to do
+    -- that, each build reads back far enough.
     IF withdrawn IS NOT NULL THEN
         SELECT least(owed_since, CASE WHEN NOT rules -> 'rows' ? 'balance_seconds' THEN withdrawn END)
         INTO owed_since
         FROM destinations
-        WHERE id = (SELECT destination_id FROM row_records WHERE id = of_record);
+        WHERE id = (SELECT destination_id FROM row_records WHERE id = of_ledger);
     END IF;
-    RETURN least(watermark(of_record, scope), owed_since);
+    RETURN least(watermark(of_ledger, scope), owed_since);
 END $$;
 REVOKE ALL ON FUNCTION delivered_until FROM PUBLIC;
 COMMENT ON FUNCTION delivered_until IS
@@ -5709,46 +6314,47 @@ COMMENT ON FUNCTION rewind_watermark IS
 CREATE OR REPLACE FUNCTION extend_lookback_for(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
     UPDATE row_batches AS origin
-    SET since = least(origin.since, found.horizon)
+    SET since = least(origin.since, balance.horizon)
     FROM (
         SELECT batch_id, min((SELECT min(horizon) FROM row_batches WHERE id IN (batch_id, seen_by))) AS horizon
         FROM (
             SELECT DISTINCT batch_id, seen_by FROM row_debts WHERE key = ANY (keys) AND why IN ('late', 'unsure')
         ) AS late_row
         GROUP BY batch_id
-    ) AS found
-    WHERE origin.id = found.batch_id;
+    ) AS balance
+    WHERE origin.id = balance.batch_id;
 END $$;
 REVOKE ALL ON FUNCTION extend_lookback_for FROM PUBLIC;
 COMMENT ON FUNCTION extend_lookback_for IS
     'Moves the `since` of the batches that found these late rows back to where the balance began to read (`horizon`). '
     'Once the rows are due, an ordinary query then reads far enough back to return them.';
 
-CREATE OR REPLACE FUNCTION keep_rows(of_record integer) RETURNS interval LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION keep_rows(of_ledger integer) RETURNS interval LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
         SELECT make_interval(secs => (rules #>> '{rows,keep_seconds}')::float8)
         FROM destinations
-        WHERE id = (SELECT destination_id FROM row_records WHERE id = of_record)
+        WHERE id = (SELECT destination_id FROM row_records WHERE id = of_ledger)
     );
 END $$;
 REVOKE ALL ON FUNCTION keep_rows FROM PUBLIC;
-COMMENT ON FUNCTION keep_rows IS 'Returns how long a ledger keeps its rows, or null if it keeps them forever.';
+COMMENT ON FUNCTION keep_rows IS
+    'Returns how long a ledger keeps its entries before a purge may delete them, or null if it keeps them forever.';
 
-CREATE OR REPLACE FUNCTION earliest_safe_watermark(known row_records) RETURNS timestamptz LANGUAGE sql STABLE
-    RETURN (known).purged_until + (statement_timestamp() - (known).purged_until) / 2;
+CREATE OR REPLACE FUNCTION earliest_safe_watermark(ledger row_records) RETURNS timestamptz LANGUAGE sql STABLE
+    RETURN (ledger).purged_until + (statement_timestamp() - (ledger).purged_until) / 2;
 REVOKE ALL ON FUNCTION earliest_safe_watermark FROM PUBLIC;
 COMMENT ON FUNCTION earliest_safe_watermark IS
     'Returns the earliest :delivered_until with which a row that the ledger lacks can be taken as unsent. With an '
     'earlier one, the query may return rows that were sent and then purged from the ledger. The result lies halfway '
     'between the purged time and now, because the query subtracts its own lookback. Null if nothing was purged.';
 
-CREATE OR REPLACE FUNCTION may_read_purged_rows(known row_records, scope bytea) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION may_read_purged_rows(ledger row_records, scope bytea) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN known.purged_until IS NOT NULL
-        AND known.send <> 'all'
-        AND scope <> ALL (known.scopes_past_purge)
-        AND watermark(known.id, scope) = 'epoch';
+    RETURN ledger.purged_until IS NOT NULL
+        AND ledger.send <> 'all'
+        AND scope <> ALL (ledger.scopes_past_purge)
+        AND watermark(ledger.id, scope) = 'epoch';
 END $$;
 REVOKE ALL ON FUNCTION may_read_purged_rows FROM PUBLIC;
 COMMENT ON FUNCTION may_read_purged_rows IS
@@ -5757,10 +6363,12 @@ COMMENT ON FUNCTION may_read_purged_rows IS
 
 CREATE OR REPLACE FUNCTION withdraw_rows(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
+    -- This comes first because it reads `row_debts`. It lets withdrawn_since reach back to the late rows too.
     PERFORM extend_lookback_for(keys);
     WITH ended AS (DELETE FROM row_debts WHERE key = ANY (keys) RETURNING *),
     remembered AS (
         INSERT INTO withdrawn_rows (key, batch_id, owed_by, needs_decision)
+        -- A row that only balances have found was never owed by a delivery, so it keeps no `owed_by`.
         SELECT key, batch_id, CASE WHEN balanced_by IS NULL THEN owed_by END, why = 'late' FROM ended
         ON CONFLICT (key) DO UPDATE
         SET batch_id = excluded.batch_id, owed_by = excluded.owed_by, needs_decision = excluded.needs_decision
@@ -5770,7 +6378,7 @@ END $$;
 REVOKE ALL ON FUNCTION withdraw_rows FROM PUBLIC;
 COMMENT ON FUNCTION withdraw_rows IS 'Turns these owed rows into withdrawn rows.';
 
-CREATE OR REPLACE FUNCTION withdraw_unseen_rows(own row_batches) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+CREATE OR REPLACE FUNCTION withdraw_unseen_rows(batch row_batches) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
     -- The limit keeps this statement short. The next build or balance withdraws further rows.
     PERFORM withdraw_rows(array_agg(key))
@@ -5780,29 +6388,30 @@ BEGIN
         WHERE batch_id = ANY (ARRAY(
             SELECT id
             FROM row_batches AS origin
-            WHERE record_id = own.record_id AND has_debts AND kind = 'balance' AND covers_batch(own, origin)
+            WHERE record_id = batch.record_id AND has_debts AND kind = 'balance' AND finds_rows_of(batch, origin)
         ))
-          -- `balanced_by` is the latest balance that found the row. It is null once a build could have taken the row.
-          AND balanced_by < own.id
-          AND seen_by < own.id
+          -- Only earlier balances have found the row, and no batch has taken it. A late row counts as gone only if this
+          -- batch has read at least as far back as the balance that found it.
+          AND balanced_by < batch.id
+          AND seen_by < batch.id
           AND carried_by IS NULL
-          AND (why = 'due' OR (why = 'late' AND own.horizon <= (SELECT horizon FROM row_batches WHERE id = batch_id)))
+          AND (why = 'due' OR (why = 'late' AND batch.horizon <= (SELECT horizon FROM row_batches WHERE id = batch_id)))
         LIMIT 250000
     ) AS unseen
     HAVING count(*) > 0;
 END $$;
 REVOKE ALL ON FUNCTION withdraw_unseen_rows FROM PUBLIC;
 COMMENT ON FUNCTION withdraw_unseen_rows IS
-    'Withdraws the owed rows that only balances have found, and that batch `own` should have found again but did not. '
-    '`own` must be a build or a balance that has read its query''s whole result.';
+    'Withdraws the owed rows that only balances have found, and that `batch` should have found again but did not. '
+    '`batch` must be a build or a balance that has read its query''s whole result.';
 
-CREATE OR REPLACE FUNCTION end_withdrawals(of_record integer, keys uuid[]) RETURNS uuid[]
+CREATE OR REPLACE FUNCTION end_withdrawals(of_ledger integer, keys uuid[]) RETURNS uuid[]
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     found_keys uuid[];
     origins bigint[];
 BEGIN
-    IF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_record AND withdrawn_at IS NOT NULL) THEN
+    IF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_ledger AND withdrawn_at IS NOT NULL) THEN
         RETURN NULL;
     END IF;
     WITH ended AS (DELETE FROM withdrawn_rows WHERE key = ANY (keys) RETURNING *)
@@ -5820,24 +6429,26 @@ COMMENT ON FUNCTION end_withdrawals IS
     'withdrawn and need no decision, or null if there are none. The caller must take all of them into a batch, or '
     'record them as owed.';
 
-CREATE OR REPLACE FUNCTION withdrawn_since(of_record integer, scope bytea) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION withdrawn_since(of_ledger integer, scope bytea) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
         SELECT min(since)
         FROM row_batches
-        WHERE record_id = of_record
+        WHERE record_id = of_ledger
           AND scope_digest = scope
           AND withdrawn_at > statement_timestamp() - interval '1 year'
     );
 END $$;
 REVOKE ALL ON FUNCTION withdrawn_since FROM PUBLIC;
 COMMENT ON FUNCTION withdrawn_since IS
-    'Returns the watermark with which the query would find the rows that were withdrawn in the last year, or null if '
-    'there are none.';
+    'Returns the :delivered_until with which the query would find the rows that were withdrawn in the last year, or '
+    'null if there are none.';
 
 CREATE OR REPLACE FUNCTION size_of_delivery(original uuid, OUT files bigint, OUT row_total bigint) LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    SELECT greatest(count(most), 1), coalesce(sum(most), 0)
+    -- A file counts with the highest row count among its jobs. A file without a row count, such as a set's list of
+    -- files, is not a data file, but every delivery counts as at least one file.
+    SELECT greatest(count(file_rows), 1), coalesce(sum(file_rows), 0)
     INTO files, row_total
     FROM (
         SELECT tenant_id, delivery_key
@@ -5850,7 +6461,7 @@ BEGIN
          LATERAL (
              SELECT max(
                  coalesce(job.row_count, (SELECT kept.row_count FROM public.kept_files AS kept WHERE job_id = job.id))
-             ) AS most
+             ) AS file_rows
              FROM public.export_jobs AS job
              WHERE (job.tenant_id, job.delivery_key) = (file.tenant_id, file.delivery_key)
          ) AS sent;
@@ -5897,7 +6508,12 @@ BEGIN
         1
     );
     -- A restore may have lost deliveries that no journal has, and their sizes are unknown. Both counts jump ahead by a
-    -- generous estimate, so that they do not repeat a value that the partner has seen.
+    -- generous estimate, so that they do not repeat a value that the partner has seen. Each skipped serial number is
+    -- taken as one lost delivery:
+    -- - The row total assumes one lost delivery more than that, and at most 101. Each has ten times the rows of the
+    --   previous delivery, and at least 10,000.
+    -- - The file number assumes at most 10 lost deliveries, each with as many files as the previous one. It jumps only
+    --   if the loss may include deliveries of this date.
     IF was_lost_since(coalesce(
         (SELECT coalesce(delivery_authorized_at, created_at) FROM export_jobs WHERE id = previous.original_job_id),
         '-infinity'
@@ -5913,7 +6529,8 @@ END $$;
 REVOKE ALL ON FUNCTION next_counts FROM PUBLIC;
 COMMENT ON FUNCTION next_counts IS
     'Returns the counts for a job that is about to get the serial number "number", and whose file names show the time '
-    '"moment": its date, the number of its first file on that date, and the total of rows in earlier deliveries.';
+    '"moment": its date (of_date), the number of its first file on that date (first_file), and the total of rows in '
+    'earlier deliveries (earlier_rows).';
 GRANT EXECUTE ON FUNCTION next_counts TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -5943,6 +6560,8 @@ BEGIN
         RETURN NULL;
     END IF;
     RETURN (
+        -- The next number can be needed for three dates: that of the job that blocks the order, that of the oldest
+        -- queued job, and today.
         SELECT min(needed)
         FROM public.destinations,
              unnest(
@@ -5973,6 +6592,36 @@ COMMENT ON FUNCTION serial_day_in_doubt IS
     'considers today and the dates of the jobs that are next. Null if none needs one.';
 GRANT EXECUTE ON FUNCTION serial_day_in_doubt TO PUBLIC;
 
+CREATE OR REPLACE FUNCTION numbered_deliveries(destination uuid)
+RETURNS TABLE(job uuid, delivery_key text, serial bigint, is_open boolean, is_fixed boolean, in_doubt boolean)
+LANGUAGE sql STABLE AS $$
+    SELECT original.id, original.delivery_key, turn.serial,
+           turn.released_by IS NULL AND original.purged_at IS NULL AND NOT key.delivered, key.delivered OR key.has_file,
+           -- A piece's number is never freed for reuse (see add_pieces), so it is never in doubt.
+           original.piece_of IS NULL
+               AND NOT public.history_is_known(NULL, original.known_system, original.known_timeline, true)
+    FROM public.turns AS turn
+    JOIN public.export_jobs AS original ON original.id = turn.original_job_id
+    CROSS JOIN LATERAL (
+        SELECT bool_or(status = 'Completed') AS delivered,
+               bool_or(
+                   status = 'Running'
+                   OR expected_file_name IS NOT NULL
+                   OR EXISTS (SELECT FROM public.kept_files WHERE job_id = id)
+               ) AS has_file
+        FROM public.export_jobs
+        WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key
+    ) AS key
+    WHERE turn.destination_id = destination AND turn.serial IS NOT NULL
+$$;
+REVOKE ALL ON FUNCTION numbered_deliveries FROM PUBLIC;
+COMMENT ON FUNCTION numbered_deliveries IS
+    'The deliveries that have a serial number, each by its original job. is_open: it may still be sent, because it is '
+    'not delivered or purged, and nobody has let later deliveries pass it (turns.released_by). is_fixed: it cannot get '
+    'another number, because a file with this one is being built, is kept, or was authorized to be sent. in_doubt: it '
+    'got the number before a restore, so another file may have had it since.';
+GRANT EXECUTE ON FUNCTION numbered_deliveries TO PUBLIC;
+
 CREATE OR REPLACE FUNCTION number_was_refused(original uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
@@ -5992,33 +6641,34 @@ COMMENT ON FUNCTION number_was_refused IS
     'arrived.';
 
 CREATE OR REPLACE FUNCTION confirm_last_serial(
-    destination uuid, stated bigint, keep uuid[], renumber uuid[], of_day date, started_again boolean
+    destination uuid, confirmed bigint, keep uuid[], renumber uuid[], of_day date, started_again boolean
 ) RETURNS TABLE (obstacle text, job uuid, delivery_key text, serial bigint, is_fixed boolean)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     today date;
     days date[];
-    stated_round integer;
+    confirmed_round integer;
     was_restored boolean;
-    above_stated uuid[];
+    above_confirmed uuid[];
     refused uuid[];
 BEGIN
-    -- Claims take this lock too, so no job gets a number meanwhile.
+    -- Claims take this lock too (see admit_in_order), so no job gets a number meanwhile.
     PERFORM pg_advisory_xact_lock(hashtextextended(destination::text, 2));
     SELECT serial_day(rules, clock_timestamp()),
            serial_period(rules, coalesce(of_day, serial_day(rules, clock_timestamp()))), round + started_again::integer,
            NOT history_is_known(NULL, known_system, known_timeline, true)
-    INTO today, days, stated_round, was_restored
+    INTO today, days, confirmed_round, was_restored
     FROM serial_numbers
     JOIN destinations ON id = destination_id
     WHERE id = destination;
-    stated_round := coalesce((SELECT in_round FROM highest_serial(destination, days)), stated_round);
-    above_stated := ARRAY(
+    -- With `reset`, a period that has used numbers keeps their round. Without `reset`, days is null.
+    confirmed_round := coalesce((SELECT in_round FROM highest_serial(destination, days)), confirmed_round);
+    above_confirmed := ARRAY(
         SELECT original_job_id
         FROM turns AS turn
         WHERE destination_id = destination
-          AND round = stated_round
-          AND turn.serial > stated
+          AND round = confirmed_round
+          AND turn.serial > confirmed
           AND (days IS NULL OR day = ANY (days))
     );
     -- Some partners do not count a file that they have refused, and expect its number again.
@@ -6026,14 +6676,14 @@ BEGIN
     refused := ARRAY(
         SELECT original_job_id
         FROM (
-            SELECT original_job_id FROM turns AS turn WHERE original_job_id = ANY (above_stated)
+            SELECT original_job_id FROM turns AS turn WHERE original_job_id = ANY (above_confirmed)
             ORDER BY turn.serial DESC LIMIT 1000
         ) AS highest
         WHERE number_was_refused(original_job_id)
     );
     RETURN QUERY
     SELECT 'too_low', one.job, one.delivery_key, one.serial, one.is_fixed FROM numbered_deliveries(destination) AS one
-    WHERE one.job IN (SELECT unnest(above_stated)) AND one.job <> ALL (refused)
+    WHERE one.job IN (SELECT unnest(above_confirmed)) AND one.job <> ALL (refused)
       AND (one.is_fixed OR NOT one.is_open)
     ORDER BY one.serial DESC LIMIT 1;
     IF FOUND THEN
@@ -6042,7 +6692,7 @@ BEGIN
     RETURN QUERY
     SELECT 'undecided', one.job, one.delivery_key, one.serial, one.is_fixed
     FROM numbered_deliveries(destination) AS one JOIN turns ON original_job_id = one.job
-    WHERE one.job <> ALL (above_stated) AND one.is_open
+    WHERE one.job <> ALL (above_confirmed) AND one.is_open
       AND CASE WHEN one.job = ANY (renumber) THEN one.is_fixed
                ELSE one.in_doubt AND one.job <> ALL (keep) AND (days IS NULL OR day = ANY (days)) END
     ORDER BY one.serial;
@@ -6054,9 +6704,11 @@ BEGIN
     UPDATE turns
     SET serial = NULL, released_by = coalesce(released_by, 'the person who freed its serial number')
     WHERE original_job_id = ANY (refused);
-    DELETE FROM final_names AS held
+    -- `final_names` reserves file names for deliveries. A name that is `reused` passes to the next delivery anyway.
+    DELETE FROM final_names AS reservation
     USING unnest(refused) AS original, jobs_of_set(original) AS file
-    WHERE NOT held.reused AND (held.tenant_id, held.delivery_key) = ((file.job).tenant_id, (file.job).delivery_key);
+    WHERE NOT reservation.reused
+      AND (reservation.tenant_id, reservation.delivery_key) = ((file.job).tenant_id, (file.job).delivery_key);
     -- End their checks of the partner's server (`looks`), because whatever appears under those names from here on
     -- concerns the later files. The check of a Completed job goes on until its refusal has been announced.
     UPDATE looks SET ended_at = clock_timestamp(), owner = NULL, token = NULL, expires_at = NULL
@@ -6070,15 +6722,19 @@ BEGIN
     -- These deliveries take a new number with their next claim.
     RETURN QUERY
     UPDATE turns SET serial = NULL FROM numbered_deliveries(destination) AS one
-    WHERE original_job_id = one.job AND one.is_open AND one.job = ANY (above_stated || renumber)
+    WHERE original_job_id = one.job AND one.is_open AND one.job = ANY (above_confirmed || renumber)
     RETURNING NULL::text, one.job, one.delivery_key, one.serial, one.is_fixed;
     IF days IS NOT NULL THEN
+        -- Confirmations from before the restore are void. The new one replaces what was recorded for its period.
         UPDATE spent_serials SET is_confirmed = false WHERE destination_id = destination AND was_restored;
         DELETE FROM spent_serials WHERE destination_id = destination AND day = ANY (days);
-        INSERT INTO spent_serials VALUES (destination, coalesce(of_day, today), stated_round, stated, true);
+        INSERT INTO spent_serials VALUES (destination, coalesce(of_day, today), confirmed_round, confirmed, true);
     END IF;
+    -- Recording the present database ends the wait for a confirmation. The first confirmation after a restore also sets
+    -- `doubted_until`, because any period up to today may have lost numbers.
     UPDATE serial_numbers
-    SET last = stated, spent_through = CASE WHEN days IS NULL THEN stated END, round = greatest(round, stated_round),
+    SET last = confirmed, spent_through = CASE WHEN days IS NULL THEN confirmed END,
+        round = greatest(round, confirmed_round),
         doubted_until = CASE WHEN was_restored THEN today ELSE doubted_until END, known_system = here.system,
         known_timeline = here.timeline
     FROM database_history() AS here
@@ -6087,21 +6743,21 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION confirm_last_serial FROM PUBLIC;
 COMMENT ON FUNCTION confirm_last_serial IS
-    'Records a person''s confirmation that "stated" is the last serial number used. With `reset`, it applies to the '
+    'Records a person''s confirmation that confirmed is the last serial number used. With `reset`, it applies to the '
     'period of of_day, or of today. started_again says that the counter has wrapped around since the backup. keep and '
-    'renumber are the person''s decisions about open deliveries whose number is in doubt. If any returned row has an '
-    'obstacle, nothing was changed: too_low means that a delivery has a higher number that it cannot give up, and '
-    'undecided that a delivery needs a decision or cannot be renumbered. Otherwise the rows are the deliveries that '
-    'will get a new number.';
+    'renumber are the person''s decisions about open deliveries whose number is in doubt, as lists of original jobs. '
+    'If any returned row has an obstacle, nothing was changed: too_low means that a delivery has a higher number that '
+    'it cannot give up, and undecided that a delivery needs a decision or cannot be renumbered. Otherwise the rows are '
+    'the deliveries that will get a new number.';
 GRANT EXECUTE ON FUNCTION confirm_last_serial TO waybill_api;
 
 CREATE OR REPLACE FUNCTION time_in_names(job uuid) RETURNS timestamptz
 LANGUAGE sql STABLE
 RETURN (
     SELECT coalesce(original.occurrence, original.created_at)
-    FROM export_jobs AS own
-    JOIN export_jobs AS original ON original.id = coalesce(own.replaces_job_id, own.id)
-    WHERE own.id = job
+    FROM export_jobs AS this_job
+    JOIN export_jobs AS original ON original.id = coalesce(this_job.replaces_job_id, this_job.id)
+    WHERE this_job.id = job
 );
 REVOKE ALL ON FUNCTION time_in_names FROM PUBLIC;
 COMMENT ON FUNCTION time_in_names IS
@@ -6173,12 +6829,14 @@ BEGIN
         FROM public.highest_serial(destination, days) AS highest;
     END IF;
     number := greatest(previous + 1, counter.first);
+    -- Without an upper limit, or without rules under `counting`, the counter never wraps around.
     IF counter.most IS NULL OR NOT counter.rules ? 'counting' THEN
         RETURN;
     END IF;
     IF number > counter.most THEN
         in_round := in_round + 1;
         number := counter.first;
+        -- `spent_serials` has only the period's highest number, so any lower one may have been used too.
         IF EXISTS (SELECT FROM public.spent_serials WHERE destination_id = destination AND day = ANY (days)) THEN
             number := NULL;
         END IF;
@@ -6228,6 +6886,7 @@ BEGIN
              AND (round, through) = (turn.round, turn.serial)
        )
     THEN
+        -- The period has used a higher number, or this number is recorded as spent.
         RETURN false;
     END IF;
     UPDATE serial_numbers
@@ -6235,32 +6894,37 @@ BEGIN
     WHERE destination_id = turn.destination_id
       AND (round, last) = (turn.round, turn.serial)
       AND coalesce(spent_through < last, true);
+    -- With `reset`, the next number is read from the period's rows of `turns`, so the counter need not have moved.
     RETURN FOUND OR days IS NOT NULL;
 END $$;
 REVOKE ALL ON FUNCTION free_serial FROM PUBLIC;
 COMMENT ON FUNCTION free_serial IS
     'Frees a delivery''s serial number for the next job, and returns whether it did. Only the latest number can be '
-    'freed, and only if no file with it may have arrived and it is not recorded as spent.';
+    'freed, and only if no file with it may have arrived and it is not recorded as spent. The caller must delete the '
+    'row of turns, or clear its number.';
 
 CREATE OR REPLACE FUNCTION sync_counter_reset() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     -- The names of earlier files show their dates in the time zone that the destination had then.
-    before jsonb := OLD.rules || jsonb_build_object('counting', NEW.rules -> 'counting');
+    earlier_rules jsonb := OLD.rules || jsonb_build_object('counting', NEW.rules -> 'counting');
     -- This also refuses a time zone that PostgreSQL does not know, before a claim depends on it.
     today date := serial_day(NEW.rules, clock_timestamp());
 BEGIN
+    -- today is null exactly if the new rules have no `reset`, so this returns unless `reset` was added or removed.
     IF TG_OP = 'INSERT' OR (today IS NULL) = (OLD.rules #> '{counting,reset}' IS NULL) THEN
         RETURN NULL;
     END IF;
-    -- Claims take this lock too, so no job gets a number meanwhile.
+    -- Claims take this lock too (see admit_in_order), so no job gets a number meanwhile.
     PERFORM pg_advisory_xact_lock(hashtextextended(NEW.id::text, 2));
     IF today IS NOT NULL THEN
         -- `reset` was added. Give recent deliveries their dates, so that periods which have begun continue from the
         -- numbers that they have used. No period is longer than a year, so 400 days are enough.
-        UPDATE turns SET day = serial_day(before, coalesce(job.occurrence, job.created_at)) FROM export_jobs AS job
+        UPDATE turns SET day = serial_day(earlier_rules, coalesce(job.occurrence, job.created_at))
+        FROM export_jobs AS job
         WHERE job.id = original_job_id AND turns.destination_id = NEW.id AND day IS NULL AND serial IS NOT NULL
           AND job.created_at > clock_timestamp() - interval '400 days';
+        -- With `reset`, spent numbers are recorded for each period, so move the counter's to today's period.
         INSERT INTO spent_serials
         SELECT NEW.id, today, round, last, false
         FROM serial_numbers
@@ -6306,6 +6970,7 @@ BEGIN
         JOIN public.export_jobs AS original ON original.id = turn.original_job_id
         JOIN public.export_jobs AS job USING (tenant_id, delivery_key)
         WHERE turn.released_by IS NULL
+          -- A piece has a row in `turns` only for its serial number, and blocks nothing.
           AND original.piece_of IS NULL
           AND EXISTS (SELECT FROM public.destinations WHERE id = destination AND rules ? 'in_order')
         HAVING NOT bool_or(job.status = 'Completed')
@@ -6332,6 +6997,8 @@ BEGIN
        OR (job.resends IS NOT NULL AND (public.set_of(job) IS NULL OR public.set_has_begun(public.set_of(job)))) THEN
         RETURN working;
     END IF;
+    -- Any other job waits for the queued job just before it, else for the job in progress, else for a delivery that has
+    -- ended without being delivered.
     RETURN coalesce(
         (
             SELECT id
@@ -6351,6 +7018,8 @@ GRANT EXECUTE ON FUNCTION job_ahead TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION admit_in_order(job export_jobs) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
+    -- This lock protects the destination's order and its serial numbers. The seed 2 separates it from other kinds of
+    -- advisory lock.
     PERFORM pg_advisory_xact_lock(hashtextextended(job.destination_id::text, 2));
     RETURN (SELECT public.job_ahead(job) IS NULL AND NOT public.serial_needs_confirmation(job.destination_id));
 END $$;
@@ -6366,7 +7035,7 @@ DECLARE
     destination destinations := (SELECT one FROM destinations AS one WHERE id = job.destination_id);
     turn turns := (SELECT one FROM turns AS one WHERE original_job_id = original);
     of_day date;
-    taken record;
+    assigned record;
 BEGIN
     IF NOT destination.rules ? 'serial' THEN
         INSERT INTO turns (original_job_id, destination_id)
@@ -6396,14 +7065,15 @@ BEGIN
             RETURN;
         END IF;
     END IF;
-    SELECT * INTO taken FROM next_serial(destination.id, of_day);
+    SELECT * INTO assigned FROM next_serial(destination.id, of_day);
+    -- The number is null if its period has none left. `spent_through` applies to one round, so a new round clears it.
     UPDATE serial_numbers
-    SET last = taken.number, round = greatest(round, taken.in_round),
-        spent_through = CASE WHEN round = taken.in_round THEN spent_through END
-    WHERE destination_id = destination.id AND taken.number IS NOT NULL;
+    SET last = assigned.number, round = greatest(round, assigned.in_round),
+        spent_through = CASE WHEN round = assigned.in_round THEN spent_through END
+    WHERE destination_id = destination.id AND assigned.number IS NOT NULL;
     INSERT INTO turns (original_job_id, destination_id, serial, round, day, counted_on, day_serial, rows_before)
-    SELECT original, destination.id, taken.number, taken.in_round, of_day, counts.*
-    FROM next_counts(destination.id, time_in_names(original), taken.number) AS counts
+    SELECT original, destination.id, assigned.number, assigned.in_round, of_day, counts.*
+    FROM next_counts(destination.id, time_in_names(original), assigned.number) AS counts
     ON CONFLICT (original_job_id) DO UPDATE
     SET serial = excluded.serial, round = excluded.round, day = excluded.day, counted_on = excluded.counted_on,
         day_serial = excluded.day_serial, rows_before = excluded.rows_before;
@@ -6413,7 +7083,7 @@ COMMENT ON FUNCTION assign_order_position IS
     'Gives the delivery of a claimed job its position in the delivery order and its serial number, unless it already '
     'has them.';
 
-CREATE OR REPLACE FUNCTION keep_order(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION maintain_order(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     turn turns;
     original uuid := coalesce(changed.replaces_job_id, changed.id);
@@ -6448,10 +7118,11 @@ BEGIN
         PERFORM assign_order_position(changed);
     END IF;
 END $$;
-REVOKE ALL ON FUNCTION keep_order FROM PUBLIC;
-COMMENT ON FUNCTION keep_order IS
+REVOKE ALL ON FUNCTION maintain_order FROM PUBLIC;
+COMMENT ON FUNCTION maintain_order IS
     'Maintains the delivery order when a job changes. A claimed job gets a position and a serial number, and a job '
-    'that is canceled, stopped, rejected or moved gives them up. When a job ends, the next one is woken.';
+    'that is canceled, stopped, rejected or moved gives them up. When a job ends, the next one is woken. former and '
+    'changed are the job''s row before and after the change.';
 
 CREATE OR REPLACE FUNCTION wake_next(destination uuid) RETURNS void
 LANGUAGE plpgsql AS $$
@@ -6481,7 +7152,7 @@ END $$;
 REVOKE ALL ON FUNCTION wake_next FROM PUBLIC;
 COMMENT ON FUNCTION wake_next IS 'Wakes the queued jobs that may be next in a destination''s delivery order.';
 
-CREATE OR REPLACE FUNCTION release_turn(job uuid, who text, OUT released boolean, OUT number bigint, OUT given_back boolean)
+CREATE OR REPLACE FUNCTION release_turn(job uuid, person text, OUT released boolean, OUT number bigint, OUT given_back boolean)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     turn turns;
@@ -6490,19 +7161,20 @@ BEGIN
     WHERE original_job_id = (SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs WHERE id = job)
     FOR UPDATE;
     released := EXISTS (
-        SELECT FROM export_jobs AS holder
+        SELECT FROM export_jobs AS blocker
         WHERE id = job_blocking_order(turn.destination_id)
           AND coalesce(replaces_job_id, id) = turn.original_job_id
           AND status NOT IN ('Queued', 'Running', 'Delivering')
-          AND NOT job_in_recovery_mode(holder)
+          AND NOT job_in_recovery_mode(blocker)
     );
     number := turn.serial;
     given_back := CASE WHEN released THEN free_serial(turn) ELSE false END;
     IF released THEN
         UPDATE turns
-        SET released_by = who, serial = CASE WHEN NOT given_back THEN serial END
+        SET released_by = person, serial = CASE WHEN NOT given_back THEN serial END
         WHERE original_job_id = turn.original_job_id;
-        -- The next job gets the same number, and so may need the same file name.
+        -- The next job gets the same number, and so may need the same file name. Drop this delivery's reservation of
+        -- the name, unless it is `reused`, in which case it passes on anyway.
         DELETE FROM final_names
         WHERE given_back
           AND NOT reused
@@ -6512,9 +7184,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION release_turn FROM PUBLIC;
 COMMENT ON FUNCTION release_turn IS
-    'Lets later deliveries pass one that has ended without being delivered. That delivery cannot be retried '
-    'afterwards. released is false if it is not the one that blocks the order, is still in progress or is in recovery '
-    'mode. number is its serial number, and given_back says whether the next job gets that number.';
+    'Records a person''s decision to let later deliveries pass one that has ended without being delivered. That '
+    'delivery cannot be retried afterwards. released is false if it is not the one that blocks the order, is still in '
+    'progress or is in recovery mode. number is its serial number, and given_back says whether the next job gets that '
+    'number.';
 GRANT EXECUTE ON FUNCTION release_turn TO waybill_api;
 
 CREATE OR REPLACE FUNCTION arrival_of(job export_jobs, OUT arrival text, OUT reason text) LANGUAGE plpgsql STABLE AS $$
@@ -6551,10 +7224,10 @@ END $$;
 REVOKE ALL ON FUNCTION arrival_of FROM PUBLIC;
 COMMENT ON FUNCTION arrival_of IS
     'Returns whether this job shows that its delivery has arrived (never, possibly or certainly), and the first reason '
-    'that applies: fence (it passed the publish fence), purged (its events are gone), temporary_taken (the partner '
-    'took the temporary file), history_lost (a restore may have lost its fence), stated (it is Completed without a '
-    'fence), unsettled (its outcome is still open), found (it found that an earlier job had delivered) or answered '
-    '(the partner sent an acknowledgment).';
+    'that applies: fence (it passed the publish fence), purged (its events are gone), temporary_taken (the temporary '
+    'file is gone, so the partner may have taken it), history_lost (a restore may have lost its fence), stated (it is '
+    'recorded as Completed without a fence), unsettled (its outcome is still open), found (it found that an earlier '
+    'job had delivered) or answered (the partner sent an acknowledgment).';
 GRANT EXECUTE ON FUNCTION arrival_of TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION arrival_of_delivery(tenant uuid, key text) RETURNS text LANGUAGE plpgsql STABLE AS $$
@@ -6589,6 +7262,8 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 DECLARE
     answers job_answers := (SELECT one FROM job_answers AS one WHERE job_id = job.id);
 BEGIN
+    -- An answer that decides anything takes priority over acknowledgments. `is_disputed` means that the partner has
+    -- also accepted some or all of the file.
     IF answers.result IN ('accepted', 'partly_accepted', 'refused') THEN
         RETURN answers.result = 'refused' AND NOT answers.is_disputed;
     END IF;
@@ -6608,17 +7283,17 @@ COMMENT ON FUNCTION partner_has_refused IS
 GRANT EXECUTE ON FUNCTION partner_has_refused TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION spent_attempts(job uuid, attempt_count integer) RETURNS integer LANGUAGE sql STABLE
+CREATE OR REPLACE FUNCTION counted_attempts(job uuid, attempt_count integer) RETURNS integer LANGUAGE sql STABLE
 BEGIN ATOMIC
     SELECT attempt_count - count(*)::integer
     FROM export_attempt_events AS event
     WHERE event.job_id = job AND event.kind = 'ReleasedByWorker' AND event.detail @> '{"uncounted": true}';
 END;
-REVOKE ALL ON FUNCTION spent_attempts FROM PUBLIC;
-COMMENT ON FUNCTION spent_attempts IS
+REVOKE ALL ON FUNCTION counted_attempts FROM PUBLIC;
+COMMENT ON FUNCTION counted_attempts IS
     'Returns how many of a job''s attempts count against max_attempts. Attempts that a host gave up for a reason of '
     'its own are marked as uncounted, and are left out.';
-GRANT EXECUTE ON FUNCTION spent_attempts TO PUBLIC;
+GRANT EXECUTE ON FUNCTION counted_attempts TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION evidence_is_unambiguous(job export_jobs, evidence_kind text) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
@@ -6639,7 +7314,8 @@ REVOKE ALL ON FUNCTION evidence_is_unambiguous FROM PUBLIC;
 COMMENT ON FUNCTION evidence_is_unambiguous IS
     'True if evidence of this kind cannot be about another job of the same delivery. The kind attempt names the '
     'attempt, and is always unambiguous. The kind content is a checksum, which is ambiguous if another job may have '
-    'arrived with the same content. The kind listing is ambiguous if any other job may have arrived.';
+    'arrived with the same content. The kind listing is a file that was seen on the server, and is ambiguous if any '
+    'other job may have arrived.';
 GRANT EXECUTE ON FUNCTION evidence_is_unambiguous TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION set_destination_of_check() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -6657,9 +7333,9 @@ WHERE look.last_found ? 'not_understood'
   AND (look.ended_at IS NULL OR look.ended_at > statement_timestamp() - interval '7 days')
 ORDER BY look.destination_id, subject, look.job_id DESC;
 COMMENT ON VIEW unclear_answers IS
-    'Files that match the name pattern of the partner''s answers, but could not be attributed to a delivery. Each is '
-    'listed once, with the newest job whose latest check saw it. A week after the checks have ended, condition_facts '
-    'reports it instead.';
+    'Files that should be the partner''s acknowledgments, but could not be interpreted or attributed to a delivery. '
+    'subject is the sentence that describes such a file. Each is listed once, with the newest job whose latest check '
+    'saw it. A week after the checks have ended, condition_facts reports it instead.';
 GRANT SELECT ON unclear_answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
@@ -6682,15 +7358,18 @@ BEGIN
     );
 END $$;
 REVOKE ALL ON FUNCTION job_ahead_for_name FROM PUBLIC;
-COMMENT ON FUNCTION job_ahead_for_name IS 'The oldest job that waits for this name, if it is older than the given job.';
+COMMENT ON FUNCTION job_ahead_for_name IS
+    'Returns the first job in the queue for this name, if its delivery was due before that of the given job. Otherwise '
+    'null.';
 GRANT EXECUTE ON FUNCTION job_ahead_for_name TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION wait_for_name(job uuid, attempt uuid, final_name text, seen jsonb, delay double precision) RETURNS void
+CREATE OR REPLACE FUNCTION wait_for_name(job uuid, attempt uuid, final_name text, occupying_file jsonb, delay double precision)
+RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     INSERT INTO name_waits (job_id, destination_id, name, due_at, attempt_count, file, next_check_at)
-    SELECT id, destination_id, final_name, first_due(own), attempt_count, seen,
+    SELECT id, destination_id, final_name, first_due(this_job), attempt_count, occupying_file,
            clock_timestamp() + make_interval(secs => delay)
-    FROM export_jobs AS own
+    FROM export_jobs AS this_job
     WHERE id = job AND attempt_id = attempt AND status = 'Running'
     FOR SHARE
     ON CONFLICT (job_id) DO UPDATE
@@ -6699,8 +7378,9 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
 $$;
 REVOKE ALL ON FUNCTION wait_for_name FROM PUBLIC;
 COMMENT ON FUNCTION wait_for_name IS
-    'Puts a job into the queue for a name, provided that this attempt still owns the job. seen describes the file that '
-    'occupies the name, and delay is the number of seconds until the server is checked again.';
+    'Puts a job into the queue for a name, provided that this attempt still owns the job. occupying_file describes the '
+    'file that has the name (UntakenFile in Rust), and is null if the job waits only for other jobs. delay is the '
+    'number of seconds until the server is checked again.';
 GRANT EXECUTE ON FUNCTION wait_for_name TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION prolong_name_wait(job uuid, delay double precision) RETURNS void
@@ -6753,14 +7433,16 @@ BEGIN
     END IF;
     RETURN jsonb_build_object('name_wait', jsonb_build_object(
         'name', wait.name, 'checks', wait.checks, 'checked_at', wait.checked_at, 'next_check_at', wait.next_check_at,
+        -- What an attempt saw on the server is out of date once the job has been claimed again.
         'file', CASE WHEN wait.attempt_count = waiter.attempt_count THEN wait.file END,
         'ahead', (SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'status', status)
                   FROM public.export_jobs WHERE id = (SELECT public.job_ahead_for_name(waiter, wait.name)))));
 END $$;
 REVOKE ALL ON FUNCTION name_wait_conditions FROM PUBLIC;
 COMMENT ON FUNCTION name_wait_conditions IS
-    'Returns the part of a queued job''s conditions that describes its wait for a name, or an empty object. The job of '
-    'a set also reports a wait of one of its members.';
+    'Returns what policy and explanations need to know about a queued job''s wait for a name, under the key name_wait, '
+    'or else an empty object. checks is how often the previous file was seen, file describes it, and ahead is the '
+    'result of job_ahead_for_name. The job that built a set also reports a wait of one of its members.';
 GRANT EXECUTE ON FUNCTION name_wait_conditions TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION first_due(job export_jobs) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
@@ -6793,19 +7475,19 @@ COMMENT ON FUNCTION name_digest IS
     'directory. It begins with a slash, so it cannot equal the last part of a real name.';
 GRANT EXECUTE ON FUNCTION name_digest TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION name_is_busy(held final_names) RETURNS boolean LANGUAGE sql STABLE
+CREATE OR REPLACE FUNCTION name_is_busy(reserved final_names) RETURNS boolean LANGUAGE sql STABLE
     RETURN EXISTS (SELECT FROM export_jobs AS holder
-                   WHERE holder.tenant_id = held.tenant_id AND holder.delivery_key = held.delivery_key
+                   WHERE holder.tenant_id = reserved.tenant_id AND holder.delivery_key = reserved.delivery_key
                      AND holder.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown'));
 REVOKE ALL ON FUNCTION name_is_busy FROM PUBLIC;
 COMMENT ON FUNCTION name_is_busy IS
     'True while the delivery that holds this name has a job that is queued, in progress or has an unknown outcome.';
 GRANT EXECUTE ON FUNCTION name_is_busy TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION name_is_reusable(held final_names) RETURNS boolean LANGUAGE sql STABLE
+CREATE OR REPLACE FUNCTION name_is_reusable(reserved final_names) RETURNS boolean LANGUAGE sql STABLE
     RETURN EXISTS (SELECT FROM export_jobs AS holder
                    JOIN destinations AS destination ON destination.id = holder.destination_id
-                   WHERE holder.id = held.job_id AND destination.contract @> '{"names_reused": true}');
+                   WHERE holder.id = reserved.job_id AND destination.contract @> '{"names_reused": true}');
 REVOKE ALL ON FUNCTION name_is_reusable FROM PUBLIC;
 COMMENT ON FUNCTION name_is_reusable IS
     'True if the contract of the delivery that holds this name lets another delivery use the name afterwards.';
@@ -6822,19 +7504,21 @@ BEGIN
     -- The same file can have a row under each of two overlapping endpoints, so a row lock would not serialize writers.
     PERFORM pg_advisory_xact_lock(hashtext(NEW.directory), hashtext(NEW.folded_name));
     IF EXISTS (
-        SELECT FROM public.final_names AS held
-        WHERE (held.directory, held.folded_name) IN (
+        SELECT FROM public.final_names AS reserved
+        -- The name may be stored as it is, or as the digest that a purge has left.
+        WHERE (reserved.directory, reserved.folded_name) IN (
                   (NEW.directory, NEW.folded_name), ('', public.name_digest(NEW.directory, NEW.folded_name))
               )
-          AND public.name_spaces_overlap(held.endpoint, NEW.endpoint)
-          AND (held.tenant_id, held.delivery_key) <> (NEW.tenant_id, NEW.delivery_key)
+          AND public.name_spaces_overlap(reserved.endpoint, NEW.endpoint)
+          AND (reserved.tenant_id, reserved.delivery_key) <> (NEW.tenant_id, NEW.delivery_key)
           AND (
-              public.name_is_busy(held)
+              public.name_is_busy(reserved)
               OR NOT (
-                  (NEW.reused AND public.name_is_reusable(held))
-                  -- A resend takes the name of the delivery that it repeats.
+                  (NEW.reused AND public.name_is_reusable(reserved))
+                  -- A resend, which sends a delivered file again, takes the name of the delivery that it repeats.
                   OR (SELECT coalesce(resends, replaces_job_id, id) FROM public.export_jobs WHERE id = NEW.job_id)
-                      = (SELECT coalesce(resends, replaces_job_id, id) FROM public.export_jobs WHERE id = held.job_id)
+                      = (SELECT coalesce(resends, replaces_job_id, id)
+                         FROM public.export_jobs WHERE id = reserved.job_id)
               )
           )
     ) THEN
@@ -6883,6 +7567,7 @@ CREATE OR REPLACE FUNCTION blocking_file(job export_jobs)
                  AND later.delivery_authorized_at > seen.seen_at
            )
     FROM (
+        -- The key `look` of an event has what the attempt saw on the server, and `at` is the name that it checked.
         SELECT detail #>> '{look,at}' AS name, (detail #>> '{look,bytes}')::bigint AS bytes,
                decode(detail #>> '{look,sha256}', 'hex') AS sha256, recorded_at AS seen_at
         FROM public.export_attempt_events
@@ -6899,9 +7584,9 @@ CREATE OR REPLACE FUNCTION blocking_file(job export_jobs)
 $$;
 REVOKE ALL ON FUNCTION blocking_file FROM PUBLIC;
 COMMENT ON FUNCTION blocking_file IS
-    'Returns the file that occupied a reused name and made this job fail as FinalNameOccupied. adopted_by is the '
-    'person who has since declared that Waybill may replace that file. overtaken is true if a later job has been '
-    'delivered under that name.';
+    'For a destination that reuses names, returns the file that occupied the name and made this job fail as '
+    'FinalNameOccupied. adopted_by is the person who has since declared that Waybill may replace that file. overtaken '
+    'is true if a later job has been delivered under that name.';
 GRANT EXECUTE ON FUNCTION blocking_file TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION report_missed_deadlines() RETURNS SETOF uuid
@@ -6919,19 +7604,20 @@ BEGIN
         FOR NO KEY UPDATE SKIP LOCKED
     LOOP
         -- The deadline is missed if the delivery is still owed, or if its file or one of its pieces was published late.
-        UPDATE deliveries AS key
-        SET deadline_missed = is_owed(key)
+        -- `publish_intended_at` is the time of the publish fence, and `last_piece` is set for a run.
+        UPDATE deliveries AS delivery
+        SET deadline_missed = is_owed(delivery)
             OR EXISTS (
                 SELECT FROM export_jobs
-                WHERE tenant_id = key.tenant_id
-                  AND delivery_key = key.delivery_key
-                  AND publish_intended_at > key.deadline
+                WHERE tenant_id = delivery.tenant_id
+                  AND delivery_key = delivery.delivery_key
+                  AND publish_intended_at > delivery.deadline
             )
             OR (
-                key.last_piece IS NOT NULL
+                delivery.last_piece IS NOT NULL
                 AND (
-                    SELECT max(publish_intended_at) FROM export_jobs WHERE piece_of = key.original_job_id
-                ) > key.deadline
+                    SELECT max(publish_intended_at) FROM export_jobs WHERE piece_of = delivery.original_job_id
+                ) > delivery.deadline
             ) IS TRUE
         WHERE tenant_id = due.tenant_id AND delivery_key = due.delivery_key
         RETURNING deadline_missed
@@ -6953,25 +7639,26 @@ COMMENT ON FUNCTION report_missed_deadlines IS
     'those deliveries.';
 GRANT EXECUTE ON FUNCTION report_missed_deadlines TO waybill_recovery;
 
-CREATE OR REPLACE FUNCTION sync_expected_files(destination uuid, wanted jsonb) RETURNS void
+CREATE OR REPLACE FUNCTION sync_expected_files(destination uuid, new_definition jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     -- A retired destination expects no files. Its definition is kept with the retirement instead.
-    UPDATE retirements SET expected = wanted WHERE destination_id = destination;
-    IF FOUND OR wanted IS NULL THEN
+    UPDATE retirements SET expected = new_definition WHERE destination_id = destination;
+    IF FOUND OR new_definition IS NULL THEN
         DELETE FROM expected_files WHERE destination_id = destination;
         RETURN;
     END IF;
-    INSERT INTO expected_files AS known (destination_id, definition)
-    VALUES (destination, wanted)
+    -- No file is due at or before `since`. Clearing `due_at` makes a host compute the next due time.
+    INSERT INTO expected_files AS stored (destination_id, definition)
+    VALUES (destination, new_definition)
     ON CONFLICT (destination_id) DO UPDATE
-    SET definition = wanted, since = excluded.since, due_at = NULL, counts_from = NULL
-    WHERE known.definition <> wanted;
+    SET definition = new_definition, since = excluded.since, due_at = NULL, counts_from = NULL
+    WHERE stored.definition <> new_definition;
 END $$;
 REVOKE ALL ON FUNCTION sync_expected_files FROM PUBLIC;
 COMMENT ON FUNCTION sync_expected_files IS
-    'Stores which files a destination''s active version expects, or that it expects none if `wanted` is null. Changed '
-    'times apply only from now on.';
+    'Stores which files a destination''s active version expects, or that it expects none if `new_definition` is null. '
+    'Changed times apply only from now on. The definition is the table [destination.expected] as JSON.';
 GRANT EXECUTE ON FUNCTION sync_expected_files TO waybill_worker;
 
 REVOKE EXECUTE ON FUNCTION expected_delivery(uuid,timestamp with time zone,timestamp with time zone,timestamp with time zone) FROM waybill_api;
@@ -6980,6 +7667,8 @@ REVOKE EXECUTE ON FUNCTION expected_delivery(uuid,timestamp with time zone,times
 CREATE OR REPLACE FUNCTION expected_delivery(destination uuid, later_than timestamptz, until timestamptz, due timestamptz)
 RETURNS text
 LANGUAGE sql STABLE AS $$
+    -- The three branches find the jobs that start when they are created, those that start at a scheduled or requested
+    -- time, and those with this deadline. Each can use its own index.
     SELECT delivery_key
     FROM (
         SELECT *
@@ -7005,6 +7694,7 @@ LANGUAGE sql STABLE AS $$
           AND deadline = due
           AND destination_id = destination
     ) AS job
+    -- Replacements, members of a set, pieces and resends only continue or repeat another delivery.
     WHERE replaces_job_id IS NULL
       AND member_of IS NULL
       AND piece_of IS NULL
@@ -7023,10 +7713,10 @@ COMMENT ON FUNCTION expected_delivery IS
     'canceled, and that either starts after `later_than` and no later than `until`, or has `due` as its deadline.';
 GRANT EXECUTE ON FUNCTION expected_delivery TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION give_deadline(destination uuid, key text, due timestamptz) RETURNS void
+CREATE OR REPLACE FUNCTION give_deadline(destination uuid, of_key text, due timestamptz) RETURNS void
 LANGUAGE sql AS $$
     UPDATE public.deliveries SET deadline = due
-    WHERE tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND delivery_key = key
+    WHERE tenant_id = (SELECT tenant_id FROM public.destinations WHERE id = destination) AND delivery_key = of_key
       AND deadline_missed IS NULL AND coalesce(deadline > due, true)
 $$;
 REVOKE ALL ON FUNCTION give_deadline FROM PUBLIC;
@@ -7046,6 +7736,7 @@ BEGIN
     PERFORM give_deadline(destination_id, key, due_at)
     FROM expected_files, expected_delivery(destination_id, counts_from, due_at, due_at) AS key
     WHERE key IS NOT NULL;
+    -- A missing file's problem has the span in which a job counts as that file, from `counts_from` to `counts_until`.
     FOR missing IN
         SELECT problems.*, key
         FROM problems, expected_delivery(destination_id, counts_from, counts_until, due_at) AS key
@@ -7078,10 +7769,10 @@ CREATE OR REPLACE FUNCTION advance_expected_file(
 ) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    passed expected_files;
+    previous expected_files;
     key text;
 BEGIN
-    SELECT * INTO passed FROM expected_files
+    SELECT * INTO previous FROM expected_files
     WHERE destination_id = destination AND definition = seen_definition AND due_at IS NOT DISTINCT FROM seen_due
       AND coalesce(due_at <= clock_timestamp(), true) AND NOT installation_in_recovery_mode()
     FOR UPDATE;
@@ -7091,15 +7782,16 @@ BEGIN
     UPDATE expected_files
     SET since = coalesce(due_at, since), due_at = next_due, counts_from = next_from
     WHERE destination_id = destination;
-    IF passed.due_at IS NULL THEN
+    -- A new definition has no previous due time to check.
+    IF previous.due_at IS NULL THEN
         RETURN;
     END IF;
-    key := expected_delivery(destination, passed.counts_from, next_from, passed.due_at);
+    key := expected_delivery(destination, previous.counts_from, next_from, previous.due_at);
     IF key IS NOT NULL THEN
-        PERFORM give_deadline(destination, key, passed.due_at);
+        PERFORM give_deadline(destination, key, previous.due_at);
     ELSE
         INSERT INTO problems (tenant_id, destination_id, due_at, counts_from, counts_until)
-        SELECT tenant_id, id, passed.due_at, passed.counts_from, next_from
+        SELECT tenant_id, id, previous.due_at, previous.counts_from, next_from
         FROM destinations
         WHERE id = destination AND enabled;
     END IF;
@@ -7108,7 +7800,8 @@ REVOKE ALL ON FUNCTION advance_expected_file FROM PUBLIC;
 COMMENT ON FUNCTION advance_expected_file IS
     'Moves a destination on to its next expected file. If the file that was due has no job, it opens a problem, unless '
     'the destination is disabled. It does nothing unless the definition and the due time are still those that the '
-    'caller has read (`seen_definition`, `seen_due`), so only one host makes each step.';
+    'caller has read (`seen_definition`, `seen_due`), so only one host makes each step. The next file is due at '
+    '`next_due`, and jobs that start after `next_from` count as that file.';
 GRANT EXECUTE ON FUNCTION advance_expected_file TO waybill_recovery;
 
 CREATE OR REPLACE FUNCTION lock_incidents() RETURNS void
@@ -7128,6 +7821,7 @@ LANGUAGE sql STABLE AS $$
         'files', (array_agg(
             jsonb_build_object(
                 'tenant', problem.tenant_id,
+                -- The tenant is named only if the installation has several.
                 'tenant_name', CASE
                     WHEN (SELECT count(DISTINCT tenant_id) > 1 FROM public.destinations)
                         THEN coalesce(destinations.tenant_name, problem.tenant_id::text)
@@ -7139,6 +7833,7 @@ LANGUAGE sql STABLE AS $$
                 'file', job.expected_file_name,
                 'outcome', problem.closed_as,
                 'time_zone', destinations.rules -> 'time_zone',
+                -- This is when the delivery was first requested, so it comes from the set's job or the original.
                 'created_at', (
                     SELECT created_at
                     FROM public.export_jobs
@@ -7194,6 +7889,7 @@ BEGIN
                     ),
                     'rows', totals -> 'rows',
                     'sums', totals -> 'sums',
+                    -- Set if the file is unusually small, or has the same content as another delivery.
                     'waits_because', coalesce(
                         (SELECT waits_because FROM kept_files WHERE job_id = (one).id),
                         (SELECT why FROM small_exports WHERE job_id = (one).id AND approved_by IS NULL)
@@ -7283,28 +7979,29 @@ END $$;
 REVOKE ALL ON FUNCTION record_findings FROM PUBLIC;
 COMMENT ON FUNCTION record_findings IS
     'Replaces the stored findings with `all_found`. Each new finding joins an incident of its check that has not been '
-    'announced yet, or opens one.';
+    'announced yet, or opens one. `all_found` is an array of objects with the keys check, subject, finding (the text), '
+    'advice and destinations (the ids of those that it concerns).';
 GRANT EXECUTE ON FUNCTION record_findings TO waybill_recovery;
 
 CREATE OR REPLACE FUNCTION announce_problem(problem uuid, seen_state text, seen_job uuid, reason text, of_cause text)
 RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own open_problems;
-    joined bigint;
-    joint bigint;
+    this_problem open_problems;
+    joined_incident bigint;
+    joint_incident bigint;
 BEGIN
     PERFORM lock_incidents();
     PERFORM FROM problems WHERE id = problem FOR UPDATE;
-    SELECT * INTO own FROM open_problems
+    SELECT * INTO this_problem FROM open_problems
     WHERE id = problem AND state = seen_state AND job_id IS NOT DISTINCT FROM seen_job AND NOT is_announced;
     IF NOT FOUND THEN
         RETURN false;
     END IF;
     SELECT id, joint_id
-    INTO joined, joint
+    INTO joined_incident, joint_incident
     FROM incidents AS incident
-    WHERE tenant_id = own.tenant_id
+    WHERE tenant_id = this_problem.tenant_id
       AND cause = of_cause
       AND (
           announced IS NULL
@@ -7314,13 +8011,14 @@ BEGIN
           OR (
               EXISTS (
                   SELECT FROM problems
-                  WHERE incidents @> ARRAY[incident.id] AND destination_id = own.destination_id AND closed_at IS NULL
+                  WHERE incidents @> ARRAY[incident.id]
+                    AND destination_id = this_problem.destination_id AND closed_at IS NULL
               )
               AND (
                   grown_at > clock_timestamp() - interval '1 hour'
                   OR NOT EXISTS (
                       SELECT FROM export_jobs
-                      WHERE destination_id = own.destination_id
+                      WHERE destination_id = this_problem.destination_id
                         AND created_at > incident.grown_at
                         AND status = 'Completed'
                   )
@@ -7329,35 +8027,40 @@ BEGIN
       )
     ORDER BY id DESC LIMIT 1;
     IF FOUND THEN
-        UPDATE incidents SET grown_at = clock_timestamp() WHERE id = joined;
+        UPDATE incidents SET grown_at = clock_timestamp() WHERE id = joined_incident;
     ELSE
         INSERT INTO incidents (tenant_id, cause, state, why)
-        VALUES (own.tenant_id, of_cause, seen_state, reason)
+        VALUES (this_problem.tenant_id, of_cause, seen_state, reason)
         RETURNING id
-        INTO joined;
+        INTO joined_incident;
     END IF;
+    -- The problem is added to its incident, and to that incident's joint one if there is any. They are removed from the
+    -- array first, so that neither appears twice.
     UPDATE problems
-    SET state = seen_state, job_id = seen_job, why = reason, destination_id = own.destination_id,
-        incidents = array_remove(array_remove(incidents, joined), joint) || array_remove(ARRAY[joint, joined], NULL)
+    SET state = seen_state, job_id = seen_job, why = reason, destination_id = this_problem.destination_id,
+        incidents = array_remove(array_remove(incidents, joined_incident), joint_incident)
+            || array_remove(ARRAY[joint_incident, joined_incident], NULL)
     WHERE id = problem;
     PERFORM announce(
-        'problem.opened', own.tenant_id, own.destination_id, seen_job,
-        jsonb_build_object('delivery_key', own.delivery_key, 'problem', problem, 'state', seen_state, 'why', reason)
+        'problem.opened', this_problem.tenant_id, this_problem.destination_id, seen_job,
+        jsonb_build_object(
+            'delivery_key', this_problem.delivery_key, 'problem', problem, 'state', seen_state, 'why', reason
+        )
     );
     RETURN true;
 END $$;
 REVOKE ALL ON FUNCTION announce_problem FROM PUBLIC;
 COMMENT ON FUNCTION announce_problem IS
     'Announces a problem, and adds it to the incident of its cause. Returns false, and does nothing, if it is already '
-    'announced or its state or job differs from what the watcher saw. `reason` is the sentence for people, and '
-    '`of_cause` is the cause without names and numbers, by which problems are grouped.';
+    'announced or its state or job differs from what the watcher saw (`seen_state`, `seen_job`). `reason` is the '
+    'sentence for people, and `of_cause` is the cause without names and numbers, by which problems are grouped.';
 GRANT EXECUTE ON FUNCTION announce_problem TO waybill_recovery;
 
-CREATE OR REPLACE FUNCTION message_type(event_type text, incident jsonb) RETURNS text
+CREATE OR REPLACE FUNCTION message_type(event_type text, summary jsonb) RETURNS text
 LANGUAGE sql IMMUTABLE AS $$
     SELECT CASE
         -- A request for an approval is not a failure, so no message is sent when it ends.
-        WHEN incident ? 'approvals' THEN CASE event_type WHEN 'incident.opened' THEN 'approval.requested' END
+        WHEN summary ? 'approvals' THEN CASE event_type WHEN 'incident.opened' THEN 'approval.requested' END
         ELSE event_type
     END
 $$;
@@ -7366,37 +8069,40 @@ COMMENT ON FUNCTION message_type IS
     'Returns the type to which a mail or chat channel must subscribe to get this event of an incident, or null if no '
     'such channel gets it.';
 
-CREATE OR REPLACE FUNCTION announce_incident(what text, incident incidents, told jsonb) RETURNS bigint
+CREATE OR REPLACE FUNCTION announce_incident(event_type text, incident incidents, summary jsonb) RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
     nil_id constant uuid := '00000000-0000-0000-0000-000000000000';
     tenant uuid := coalesce(incident.tenant_id, nil_id);
     event bigint;
 BEGIN
+    -- The event is filed under the incident's first file, if it has one. `subjects` is kept only for matching snoozes
+    -- when the incident ends, and is not sent.
     INSERT INTO events (type, tenant_id, destination_id, job_id, detail)
-    VALUES (what, tenant, coalesce((told #>> '{files,0,destination}')::uuid, nil_id), (told #>> '{files,0,job}')::uuid,
-            jsonb_build_object('why', incident.why, 'incident', told - 'subjects'))
+    VALUES (event_type, tenant, coalesce((summary #>> '{files,0,destination}')::uuid, nil_id),
+            (summary #>> '{files,0,job}')::uuid,
+            jsonb_build_object('why', incident.why, 'incident', summary - 'subjects'))
     RETURNING id INTO event;
     PERFORM add_to_channel(event, kind || ':' || name) FROM webhooks
     WHERE coalesce(tenant_id, tenant) = tenant
       AND CASE kind
-          WHEN 'notify' THEN message_type(what, told) = ANY (types) AND incident.joint_id IS NULL
-          ELSE what = ANY (types) AND incident.tenant_id IS DISTINCT FROM nil_id
+          WHEN 'notify' THEN message_type(event_type, summary) = ANY (types) AND incident.joint_id IS NULL
+          ELSE event_type = ANY (types) AND incident.tenant_id IS DISTINCT FROM nil_id
       END;
     RETURN event;
 END $$;
 REVOKE ALL ON FUNCTION announce_incident FROM PUBLIC;
 COMMENT ON FUNCTION announce_incident IS
-    'Writes an event of type `what` for an incident, with the summary `told`, queues it for the subscribed channels, '
-    'and returns its id. Mail and chat get a joint incident instead of its parts, and webhooks get only the parts.';
+    'Writes an event for an incident, queues it for the subscribed channels, and returns its id. `summary` is built by '
+    'announce_incidents. Mail and chat get a joint incident instead of its parts, and webhooks get only the parts.';
 
-CREATE OR REPLACE FUNCTION announce_incidents(quiet interval, longest interval) RETURNS void
+CREATE OR REPLACE FUNCTION announce_incidents(quiet_period interval, max_delay interval) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     nil_id constant uuid := '00000000-0000-0000-0000-000000000000';
     incident incidents;
     summary jsonb;
-    due text[];
+    due_causes text[];
 BEGIN
     IF NOT EXISTS (SELECT FROM incidents) THEN
         RETURN;
@@ -7410,6 +8116,8 @@ BEGIN
         RETURNING *
     LOOP
         CONTINUE WHEN incident.announced IS NULL;
+        -- `outcomes` counts how the problems were closed. For findings, it counts those that ended only because a
+        -- person snoozed them ('acknowledged'), so that the message does not call them fixed.
         summary := incident.announced || jsonb_build_object(
             'outcomes', coalesce(
                 (
@@ -7436,20 +8144,20 @@ BEGIN
         END IF;
         PERFORM announce_incident('incident.closed', incident, summary);
     END LOOP;
-    due := ARRAY(
+    due_causes := ARRAY(
         SELECT cause
         FROM incidents
         -- Nothing is announced in recovery mode, because a file that is recorded as failed may have been delivered in
         -- the lost time.
         WHERE announced IS NULL AND tenant_id IS NOT NULL AND NOT installation_in_recovery_mode()
         GROUP BY cause
-        HAVING min(opened_at) <= clock_timestamp() - longest OR max(grown_at) <= clock_timestamp() - quiet
+        HAVING min(opened_at) <= clock_timestamp() - max_delay OR max(grown_at) <= clock_timestamp() - quiet_period
     );
     -- If several tenants have an incident with a cause that is due, combine them into a joint incident.
     WITH joint AS (
         INSERT INTO incidents (tenant_id, cause, state, why)
         SELECT nil_id, cause, min(state), min(why) FROM incidents
-        WHERE announced IS NULL AND tenant_id <> nil_id AND cause = ANY (due) GROUP BY cause HAVING count(*) > 1
+        WHERE announced IS NULL AND tenant_id <> nil_id AND cause = ANY (due_causes) GROUP BY cause HAVING count(*) > 1
         RETURNING id, cause),
     part AS (
         UPDATE incidents SET joint_id = joint.id FROM joint
@@ -7457,11 +8165,13 @@ BEGIN
         RETURNING incidents.id, joint_id)
     UPDATE problems SET incidents = ARRAY(SELECT joint_id FROM part WHERE part.id = ANY (incidents)) || incidents
     WHERE incidents && ARRAY(SELECT id FROM part) AND EXISTS (SELECT FROM part);
+    -- Last, announce the incidents that are due.
     FOR incident IN
         SELECT *
         FROM incidents
         WHERE announced IS NULL
-          AND CASE WHEN tenant_id IS NULL THEN opened_at <= clock_timestamp() - longest ELSE cause = ANY (due) END
+          AND CASE WHEN tenant_id IS NULL THEN opened_at <= clock_timestamp() - max_delay
+                   ELSE cause = ANY (due_causes) END
         ORDER BY id
     LOOP
         IF incident.tenant_id IS NULL THEN
@@ -7491,13 +8201,14 @@ END $$;
 REVOKE ALL ON FUNCTION announce_incidents FROM PUBLIC;
 COMMENT ON FUNCTION announce_incidents IS
     'Announces the end of each incident that is over, and the beginning of each one that is due. An incident is due '
-    'once it is older than `longest`, or if it is about problems and has gained none for the time `quiet`. An event '
+    'once it is older than `max_delay`, or if it is about problems and has gained none for `quiet_period`. An event '
     'about the installation has the nil UUID as its tenant and destination.';
 GRANT EXECUTE ON FUNCTION announce_incidents TO waybill_recovery;
 
 CREATE OR REPLACE FUNCTION announce_open_incidents() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
+    -- These are the event types to which the channel has just subscribed. For a new channel, OLD is null.
     added text[] := ARRAY(SELECT unnest(NEW.types) EXCEPT SELECT unnest(OLD.types) WHERE OLD.kind = 'notify');
 BEGIN
     IF added <> '{}' THEN
@@ -7555,6 +8266,7 @@ DECLARE
     since timestamptz;
     until timestamptz;
 BEGIN
+    -- A day's delay does no harm, because the marks are needed only once an answer is a week overdue.
     SELECT destination_id, coalesce(overdue_noted_until, began_at)
     INTO destination, since
     FROM answer_folders
@@ -7566,7 +8278,8 @@ BEGIN
         RETURN false;
     END IF;
     until := least(since + interval '7 days', statement_timestamp());
-    -- Once the marks have caught up with the present, clear those of jobs that have been answered since.
+    -- Once the marks have caught up with the present, clear those of jobs that have been answered since. Only the
+    -- newest 5,000 are checked, to keep the statement short.
     UPDATE quotes SET is_overdue = NULL WHERE kind = 'key' AND job_id = ANY (ARRAY(
         SELECT job_id FROM (SELECT job_id FROM quotes WHERE destination_id = destination AND is_overdue
                             AND until = statement_timestamp() ORDER BY authorized_at DESC LIMIT 5000) AS marked
@@ -7592,6 +8305,8 @@ DECLARE
         WHERE is_retired(destination) AND target = destination::text AND action = 'retire_destination'
           AND recorded_at < statement_timestamp()), week_ago);
 BEGIN
+    -- A mark may be out of date, so each job is checked again. `OFFSET 0` keeps that check outside the sorted subquery,
+    -- so that it stops after four files.
     RETURN ARRAY(
         SELECT delivery_key
         FROM (SELECT job_id FROM quotes WHERE destination_id = destination AND is_overdue AND authorized_at < week_ago
@@ -7611,7 +8326,8 @@ DECLARE
     ended record;
     problem problems;
 BEGIN
-    -- A delivery's state depends on its owed rows, so first update the ledgers (`row_records`) that have any.
+    -- A delivery's state depends on its owed rows, so first update the ledgers (`row_records`) that may have any
+    -- (`has_debts`).
     PERFORM update_owed_rows(id)
     FROM (
         SELECT id
@@ -7619,7 +8335,7 @@ BEGIN
         WHERE id = ANY (ARRAY(SELECT record_id FROM row_batches WHERE has_debts))
         ORDER BY id
         FOR NO KEY UPDATE SKIP LOCKED
-    ) AS known;
+    ) AS ledger;
     -- If the file itself was dismissed earlier, this open problem was about its owed rows, and those are settled.
     FOR ended IN
         SELECT id, raised_at, job_id, CASE state WHEN 'dismissed' THEN 'rows_settled' ELSE state END AS state
@@ -7650,36 +8366,43 @@ COMMENT ON FUNCTION close_problems IS
 GRANT EXECUTE ON FUNCTION close_problems TO waybill_recovery;
 
 CREATE OR REPLACE FUNCTION dismiss_problem(
-    tenant uuid, named uuid, person text, reason text, OUT outcome text, OUT found_state text, OUT found_job uuid
+    tenant uuid, problem_or_job uuid, person text, reason text,
+    OUT outcome text, OUT found_state text, OUT found_job uuid
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    key text := (SELECT owed_key(one) FROM export_jobs AS one WHERE tenant_id = tenant AND id = named);
+    of_key text := (
+        SELECT main_delivery_key(one) FROM export_jobs AS one WHERE tenant_id = tenant AND id = problem_or_job
+    );
     of_set uuid;
     problem problems;
-    needs_one boolean;
+    needs_attention boolean;
 BEGIN
     SELECT * INTO problem
     FROM problems
-    WHERE tenant_id = tenant AND closed_at IS NULL AND (id = named OR delivery_key = key)
+    WHERE tenant_id = tenant AND closed_at IS NULL AND (id = problem_or_job OR delivery_key = of_key)
     FOR UPDATE;
-    SELECT state, job_id, needs_person INTO found_state, found_job, needs_one FROM open_problems WHERE id = problem.id;
+    SELECT state, job_id, needs_person INTO found_state, found_job, needs_attention
+    FROM open_problems WHERE id = problem.id;
     of_set := (SELECT member_of FROM export_jobs WHERE id = found_job);
-    IF NOT coalesce(needs_one, false) THEN
+    IF NOT coalesce(needs_attention, false) THEN
         outcome := 'NothingToDismiss';
     ELSIF found_state = 'unknown' THEN
         outcome := 'OutcomeUnknown';
     ELSIF found_state = 'rows_owed' THEN
         outcome := 'RowsOwed';
-    ELSIF named NOT IN (problem.id, found_job, coalesce(of_set, found_job)) THEN
-        -- The problem is about another job than the named one, so the person may not know what has happened since.
+    ELSIF problem_or_job NOT IN (problem.id, found_job, coalesce(of_set, found_job)) THEN
+        -- The problem is about another job than the given one, so the person may not know what has happened since.
         outcome := 'AnotherJob';
-    ELSIF named = of_set
+    ELSIF problem_or_job = of_set
        AND (SELECT status FROM export_jobs WHERE id = found_job) = 'Completed'
        AND EXISTS (SELECT FROM row_records WHERE destination_id = problem.destination_id)
-       AND NOT EXISTS (SELECT FROM export_jobs WHERE tenant_id = tenant AND delivery_key = key AND status = 'Completed')
+       AND NOT EXISTS (
+           SELECT FROM export_jobs WHERE tenant_id = tenant AND delivery_key = of_key AND status = 'Completed'
+       )
     THEN
-        -- Ending an incomplete set must not write off the rows that were refused in one of its files.
+        -- The person has named an incomplete set, but the problem is about one of its delivered files. Ending the set
+        -- must not write off the rows that the partner refused in that file.
         outcome := 'AnotherJob';
     ELSE
         outcome := 'Dismissed';
@@ -7694,6 +8417,7 @@ BEGIN
             jsonb_build_object('reason', reason)
         );
         PERFORM announce_closed_problem(problem);
+        -- If the job is a member of a set, the set's queued jobs must notice the decision.
         PERFORM wake_set(of_set);
         -- A contradiction of one job hides what has gone wrong with another job of the delivery. If that still needs
         -- attention, it gets a new problem.
@@ -7709,10 +8433,10 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION dismiss_problem FROM PUBLIC;
 COMMENT ON FUNCTION dismiss_problem IS
-    'Records a person''s decision that nobody needs to act on a problem. It changes no job. `named` is the id of the '
-    'problem or of its job. The outcome is Dismissed, or AnotherIsOpen if the dismissal has uncovered another problem '
-    'of the delivery. The other outcomes change nothing: NothingToDismiss, OutcomeUnknown (the job must be settled), '
-    'RowsOwed (its owed rows need a decision) and AnotherJob (the problem is about `found_job` instead).';
+    'Records a person''s decision that nobody needs to act on a problem. It changes no job. `problem_or_job` is the id '
+    'of the problem or of its job. The outcome is Dismissed, or AnotherIsOpen if the dismissal has uncovered another '
+    'problem of the delivery. The other outcomes change nothing: NothingToDismiss, OutcomeUnknown (the job must be '
+    'settled), RowsOwed (its owed rows need a decision) and AnotherJob (the problem is about `found_job` instead).';
 GRANT EXECUTE ON FUNCTION dismiss_problem TO waybill_api;
 
 CREATE OR REPLACE FUNCTION rows_changed_at(destination uuid) RETURNS timestamptz
@@ -7731,49 +8455,50 @@ GRANT EXECUTE ON FUNCTION rows_changed_at TO waybill_api, waybill_reader, waybil
 
 CREATE OR REPLACE FUNCTION store_snoozes_by_identity(snoozed jsonb) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    WITH worded AS (
+    WITH converted AS (
         DELETE FROM acknowledged_findings
         USING jsonb_to_recordset(snoozed) AS finding ("check" text, wording text, identity text)
         WHERE check_name = finding."check" AND subject = finding.wording
         RETURNING check_name, identity, until, acknowledged_by, reason, acknowledged_at
     )
     INSERT INTO acknowledged_findings (check_name, subject, until, acknowledged_by, reason, acknowledged_at)
-    TABLE worded
+    TABLE converted
     ON CONFLICT DO NOTHING
 $$;
 REVOKE ALL ON FUNCTION store_snoozes_by_identity FROM PUBLIC;
 COMMENT ON FUNCTION store_snoozes_by_identity IS
     'Converts snoozes that releases up to 0.5.0 stored under the text of a finding, so that they are stored under its '
-    'identity. A migration cannot do that, because only a host knows the text.';
+    'identity. A migration cannot do that, because only a host knows the text. `snoozed` is an array of objects with '
+    'the keys check, wording (the old subject) and identity (the new one).';
 GRANT EXECUTE ON FUNCTION store_snoozes_by_identity TO waybill_recovery;
 
 CREATE OR REPLACE FUNCTION time_of_sending(job export_jobs) RETURNS timestamptz LANGUAGE sql IMMUTABLE
     RETURN coalesce((job).publish_intended_at, (job).delivery_authorized_at, (job).created_at);
 REVOKE ALL ON FUNCTION time_of_sending FROM PUBLIC;
 COMMENT ON FUNCTION time_of_sending IS
-    'Returns when a job''s file was sent. If it was not sent, or that time was lost in a restore, it returns when the '
-    'job was created.';
+    'Returns when a job''s file was sent, which is the time of its publish fence. Without one, as when it was lost in '
+    'a restore, it returns the time of cutoff 2, or else when the job was created.';
 GRANT EXECUTE ON FUNCTION time_of_sending TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION totals_of(senders export_jobs[]) RETURNS TABLE (totals jsonb) LANGUAGE sql STABLE AS $$
     SELECT to_jsonb(counted) || jsonb_build_object(
-        'job', coalesce((last).member_of, (last).id),
-        'delivery_key', owed_key(last),
-        'at', time_of_sending(last),
-        'sums', CASE WHEN is_purged THEN '[]' ELSE (SELECT sums FROM sums_of(known)) END,
+        'job', coalesce((last_job).member_of, (last_job).id),
+        'delivery_key', main_delivery_key(last_job),
+        'at', time_of_sending(last_job),
+        'sums', CASE WHEN is_purged THEN '[]' ELSE (SELECT sums FROM sums_of(known_jobs)) END,
         'has_purged_sums', is_purged,
-        'is_forgotten', cardinality(known) < cardinality(senders)
+        'is_forgotten', cardinality(known_jobs) < cardinality(senders)
     )
     FROM (
-        SELECT senders[cardinality(senders)] AS last,
+        SELECT senders[cardinality(senders)] AS last_job,
                -- If a job's delivery was lost in a restore, its row may describe another file than the one that
                -- arrived.
-               ARRAY(SELECT sender FROM unnest(senders) AS sender WHERE NOT delivery_forgotten) AS known
+               ARRAY(SELECT sender FROM unnest(senders) AS sender WHERE NOT delivery_forgotten) AS known_jobs
         OFFSET 0
     ) AS given
     CROSS JOIN LATERAL (
         SELECT EXISTS (SELECT FROM row_records WHERE purged_until IS NOT NULL) AND EXISTS (
-            SELECT FROM unnest(known) AS sender, rows_in_file_of(sender),
+            SELECT FROM unnest(known_jobs) AS sender, rows_in_file_of(sender),
                    LATERAL (SELECT record_id, began_at FROM row_batches WHERE id = batch_id OFFSET 0) AS batch
             WHERE began_at <= (SELECT purged_until FROM row_records WHERE id = record_id)
         ) AS is_purged
@@ -7794,7 +8519,7 @@ CREATE OR REPLACE FUNCTION totals_of(senders export_jobs[]) RETURNS TABLE (total
                    coalesce(
                        kept.approved_by, (SELECT approved_by FROM small_exports WHERE job_id = (job).id)
                    ) AS approver
-            FROM (SELECT unnest(known) AS job, generate_series(1, cardinality(known)) AS place) AS sender
+            FROM (SELECT unnest(known_jobs) AS job, generate_series(1, cardinality(known_jobs)) AS place) AS sender
             LEFT JOIN LATERAL (SELECT * FROM kept_files WHERE job_id = (job).id LIMIT 1) AS kept ON true
             LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (job).id LIMIT 1) AS answer ON true
             OFFSET 0
@@ -7804,15 +8529,17 @@ $$;
 REVOKE ALL ON FUNCTION totals_of FROM PUBLIC;
 COMMENT ON FUNCTION totals_of IS
     'Returns the names, row counts, sums and approvers of some files of one delivery. `senders` are the jobs of those '
-    'files, in order. The sums are left out if a purge may have removed some of the amounts.';
+    'files, in order. The sums are left out if a purge may have removed some of the amounts. `has_purged_sums` is then '
+    'true. `is_forgotten` means that a file is not counted because its delivery was lost in a restore, and '
+    '`is_refused` that the partner has refused a whole file. `at` is when the last file was sent.';
 
-CREATE OR REPLACE FUNCTION totals_of_job(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_seqscan = off
+CREATE OR REPLACE FUNCTION totals_of_job(this_job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_seqscan = off
 SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
     senders export_jobs[] := ARRAY(
-        SELECT job FROM jobs_of_set(coalesce(own.replaces_job_id, own.id))
-        WHERE own.member_of IS NULL AND (job).member_of IS NOT NULL ORDER BY place
-    ) || own;
+        SELECT job FROM jobs_of_set(coalesce(this_job.replaces_job_id, this_job.id))
+        WHERE this_job.member_of IS NULL AND (job).member_of IS NOT NULL ORDER BY place
+    ) || this_job;
 BEGIN
     RETURN (SELECT totals FROM totals_of(senders));
 END $$;
@@ -7820,36 +8547,36 @@ REVOKE ALL ON FUNCTION totals_of_job FROM PUBLIC;
 COMMENT ON FUNCTION totals_of_job IS
     'Returns the totals of a job''s file, or of its whole set if it is the set''s own job and not a member.';
 
-CREATE OR REPLACE FUNCTION compare_with_last(named uuid, most integer) RETURNS jsonb
+CREATE OR REPLACE FUNCTION compare_with_last(of_job uuid, max_count integer) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
     RETURN jsonb_build_object(
-        'own', totals_of_job(own),
+        'own', totals_of_job(this_job),
         'earlier', ARRAY(
             SELECT totals_of_job(one)
             FROM (
                 SELECT one
                 FROM export_jobs AS one
-                WHERE destination_id = own.destination_id
+                WHERE destination_id = this_job.destination_id
                   AND status = 'Completed'
                   AND member_of IS NULL
                   AND resends IS NULL
                   AND NOT delivery_forgotten
                   AND completed_by_pieces IS NULL
-                  AND delivery_key <> own.delivery_key
+                  AND delivery_key <> this_job.delivery_key
                   -- One file of a set cannot be compared with whole sets.
-                  AND own.member_of IS NULL
-                ORDER BY created_at DESC, id DESC LIMIT most
+                  AND this_job.member_of IS NULL
+                ORDER BY created_at DESC, id DESC LIMIT max_count
             ) AS last
         )
     );
 END $$;
 REVOKE ALL ON FUNCTION compare_with_last FROM PUBLIC;
 COMMENT ON FUNCTION compare_with_last IS
-    'Returns the totals of the file or set of job `named`, and those of the latest deliveries to its destination, up '
-    'to `most` of them.';
+    'Returns the totals of a job''s file or set as `own`. `earlier` has those of the latest other deliveries to its '
+    'destination, up to `max_count` of them.';
 GRANT EXECUTE ON FUNCTION compare_with_last TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -7863,7 +8590,7 @@ BEGIN
                WHEN one.resends IS NULL THEN 'delivered'
                ELSE 'resent'
            END,
-           key.senders > 1
+           of_delivery.senders > 1
     FROM export_jobs AS one,
          LATERAL (
              -- An original and its replacements count as one file. It is represented by the first of them that has
@@ -7875,15 +8602,16 @@ BEGIN
                AND other.delivery_key = one.delivery_key
                AND (
                    other.status IN ('Completed', 'OutcomeUnknown', 'Delivering')
+                   -- The job is recorded as failed, but its file may have been seen at the partner since.
                    OR (other.status = 'Failed' AND outcome_of_rows(other) = 'in_doubt')
                )
-         ) AS key
+         ) AS of_delivery
     WHERE one.destination_id = destination
       AND one.created_at < before
       AND one.completed_by_pieces IS NULL
       AND time_of_sending(one) >= since
       AND time_of_sending(one) < before
-      AND key.first = one.id;
+      AND of_delivery.first = one.id;
 END $$;
 REVOKE ALL ON FUNCTION files_sent_between FROM PUBLIC;
 COMMENT ON FUNCTION files_sent_between IS
@@ -7891,7 +8619,7 @@ COMMENT ON FUNCTION files_sent_between IS
     'is delivered, resent or unknown. `may_be_twice` means that more than one job of the delivery key may have reached '
     'the partner.';
 
-CREATE OR REPLACE FUNCTION line_of_run(run uuid, pieces bigint) RETURNS jsonb LANGUAGE plpgsql STABLE STRICT AS $$
+CREATE OR REPLACE FUNCTION line_of_run(of_run uuid, pieces bigint) RETURNS jsonb LANGUAGE plpgsql STABLE STRICT AS $$
 BEGIN
     RETURN (
         SELECT jsonb_build_object(
@@ -7899,15 +8627,16 @@ BEGIN
             'files_in_set', describe_pieces(one) -> 'total'
         )
         FROM export_jobs AS one
-        WHERE id = run
+        WHERE id = of_run
     );
 END $$;
 REVOKE ALL ON FUNCTION line_of_run FROM PUBLIC;
 COMMENT ON FUNCTION line_of_run IS
     'Returns the fields that describe a run in a statement, where one line replaces the lines and file names of its '
-    'pieces.';
+    'pieces. `pieces` is the number of pieces in the line, and `files_in_set` in the result is how many the run has in '
+    'all.';
 
-CREATE OR REPLACE FUNCTION statement_of(destination uuid, since timestamptz, before timestamptz, most integer, by_run boolean)
+CREATE OR REPLACE FUNCTION statement_of(destination uuid, since timestamptz, before timestamptz, max_count integer, by_run boolean)
 RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
 SET enable_seqscan = off SET plan_cache_mode = force_generic_plan SET work_mem = '32MB' AS $$
@@ -7923,34 +8652,39 @@ BEGIN
               AND created_at < before
               AND time_of_sending(one) >= since
               AND time_of_sending(one) < before
-            LIMIT most + 1
+            LIMIT max_count + 1
         ) AS first
-    ) > most
+    ) > max_count
     THEN
         RETURN NULL;
     END IF;
     RETURN (
+        -- `gathered` has one row for each delivery or run and each kind of arrival. `line` adds its totals, and
+        -- `summed` adds up the amounts of all lines. Amounts become text so that JSON readers do not round them.
         WITH gathered AS MATERIALIZED (
             SELECT arrival, max(time_of_sending(job)) AS at, count(*) AS files,
                    array_agg(job ORDER BY time_of_sending(job)) AS senders,
                    jsonb_build_object(
                        'arrival', arrival,
                        'may_be_twice', bool_or(may_be_twice),
+                       -- The members and the set's own job, or null outside a set.
                        'files_in_set', max((SELECT nullif(count(*), 0) + 1 FROM members_of((SELECT set_of(job))))),
+                       -- The partner's answers disagree, or an open contradiction speaks against the outcome. The
+                       -- second WHEN only avoids computing the state of the many files that were never contradicted.
                        'is_disputed', bool_or(
                            CASE
                                WHEN (SELECT is_disputed OR disputed_rows > 0 FROM job_answers WHERE job_id = (job).id)
                                    THEN true
                                WHEN latest_contradiction((job).id) IS NULL THEN false
-                               ELSE state_of_file(file_facts((job).tenant_id, owed_key(job))) = 'contradicted'
+                               ELSE state_of_file(file_facts((job).tenant_id, main_delivery_key(job))) = 'contradicted'
                            END
                        )
-                   ) || coalesce(line_of_run(run, count(*)), '{}') AS about
+                   ) || coalesce(line_of_run(run, count(*)), '{}') AS details
             FROM files_sent_between(destination, since, before),
                  LATERAL (SELECT CASE WHEN by_run THEN run_of(job) END AS run) AS piece
-            GROUP BY run, CASE WHEN run IS NULL THEN owed_key(job) END, arrival
+            GROUP BY run, CASE WHEN run IS NULL THEN main_delivery_key(job) END, arrival
         ),
-        line AS MATERIALIZED (SELECT arrival, at, files, totals || about AS entry FROM gathered, totals_of(senders)),
+        line AS MATERIALIZED (SELECT arrival, at, files, totals || details AS entry FROM gathered, totals_of(senders)),
         summed AS (
             SELECT arrival, query, currency, sum(rows) AS rows, sum(sent)::text AS sent,
                    sum(accepted)::text AS accepted, sum(refused)::text AS refused
@@ -7986,43 +8720,47 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION statement_of FROM PUBLIC;
 COMMENT ON FUNCTION statement_of IS
-    'Returns the deliveries to a destination in this span of time, with their totals, or null if more than `most` were '
-    'delivered. With `by_run`, the pieces of each run are added up in one line.';
+    'Returns the deliveries to a destination in this span of time, with their totals, or null if more than `max_count` '
+    'were delivered. With `by_run`, the pieces of each run are added up in one line. `totals` has one entry for each '
+    '`arrival` of files_sent_between. `may_lack_files` means that a restore may have lost deliveries since the span '
+    'began.';
 GRANT EXECUTE ON FUNCTION statement_of TO waybill_api, waybill_reader;
 
-CREATE OR REPLACE FUNCTION obstacle_to_pieces(named uuid, attempt uuid) RETURNS text LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION obstacle_to_pieces(of_job uuid, attempt uuid) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
-    own export_jobs;
+    this_job export_jobs;
 BEGIN
     -- A cancellation takes this lock too. So it either sees a new piece, or commits first and prevents its creation.
-    SELECT * INTO own
+    SELECT * INTO this_job
     FROM export_jobs
-    WHERE id = named AND attempt_id = attempt AND status = 'Running'
+    WHERE id = of_job AND attempt_id = attempt AND status = 'Running'
     FOR NO KEY UPDATE;
     RETURN CASE
-        WHEN own.id IS NULL OR job_in_recovery_mode(own) THEN 'NotOwner'
-        WHEN own.stop_request_id IS NOT NULL THEN 'StopRecorded'
-        WHEN EXISTS (SELECT FROM cancellation_requests WHERE tenant_id = own.tenant_id AND job_id = named)
+        WHEN this_job.id IS NULL OR job_in_recovery_mode(this_job) THEN 'NotOwner'
+        WHEN this_job.stop_request_id IS NOT NULL THEN 'StopRecorded'
+        WHEN EXISTS (SELECT FROM cancellation_requests WHERE tenant_id = this_job.tenant_id AND job_id = of_job)
             THEN 'Canceled'
-        WHEN kept_file_rules_of(own) @> '{"approval": true}' THEN 'NeedsApproval'
+        WHEN kept_file_rules_of(this_job) @> '{"approval": true}' THEN 'NeedsApproval'
     END;
 END $$;
 REVOKE ALL ON FUNCTION obstacle_to_pieces FROM PUBLIC;
 COMMENT ON FUNCTION obstacle_to_pieces IS
-    'Locks the job of a run, and returns why this attempt must not create pieces: NotOwner, StopRecorded, Canceled or '
-    'NeedsApproval (the destination requires approval). Null if it may.';
+    'Locks the job of a run, and returns why this attempt must not create pieces: NotOwner (the attempt does not own '
+    'the job, or the job is in recovery mode), StopRecorded (a stop was requested), Canceled (the run was canceled '
+    'after some pieces were sent) or NeedsApproval (the destination requires approval). Null if it may.';
 
-CREATE OR REPLACE FUNCTION plan_pieces(named uuid, attempt uuid, keys text[]) RETURNS text
+CREATE OR REPLACE FUNCTION plan_pieces(of_job uuid, attempt uuid, keys text[]) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-    obstacle text := obstacle_to_pieces(named, attempt);
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    obstacle text := obstacle_to_pieces(of_job, attempt);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
     IF obstacle IS NOT NULL THEN
         RETURN obstacle;
     ELSIF EXISTS (
         SELECT FROM unnest(keys) AS key
-        WHERE (SELECT true FROM deliveries WHERE tenant_id = own.tenant_id AND delivery_key = key)
+        -- Unlike EXISTS, a scalar subquery cannot become a join, so each key is looked up in the index.
+        WHERE (SELECT true FROM deliveries WHERE tenant_id = this_job.tenant_id AND delivery_key = key)
     ) THEN
         RETURN 'KeyTaken';
     END IF;
@@ -8031,20 +8769,20 @@ BEGIN
         planned_pieces = (
             SELECT count(*) FROM export_jobs WHERE piece_of = original_job_id AND replaces_job_id IS NULL
         ) + cardinality(keys),
-        pieces_built_at = (SELECT max(began_at) FROM row_batches WHERE job_id = named AND attempt_id = attempt)
-    WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key;
+        pieces_built_at = (SELECT max(began_at) FROM row_batches WHERE job_id = of_job AND attempt_id = attempt)
+    WHERE tenant_id = this_job.tenant_id AND delivery_key = this_job.delivery_key;
     -- Free the file names of failed pieces whose rows are all owed again (`row_batches.held` is empty). Such a piece
     -- can never be sent, and the new piece that has its rows may need the same name.
     DELETE FROM final_names
     WHERE ctid = ANY (ARRAY(
         SELECT (
-            SELECT held.ctid
+            SELECT reserved.ctid
             FROM final_name_uses AS used
-            JOIN final_names AS held USING (endpoint, directory, folded_name, job_id)
+            JOIN final_names AS reserved USING (endpoint, directory, folded_name, job_id)
             WHERE job_id = failed.id
         )
         FROM export_jobs AS failed
-        WHERE destination_id = own.destination_id
+        WHERE destination_id = this_job.destination_id
           AND status = 'Failed'
           AND piece_of IS NOT NULL
           AND (
@@ -8059,16 +8797,19 @@ COMMENT ON FUNCTION plan_pieces IS
     'KeyTaken if one of the keys exists, or the result of obstacle_to_pieces.';
 GRANT EXECUTE ON FUNCTION plan_pieces TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION divide_batch(whole bigint, parts bigint[], starts integer[], until integer) RETURNS void
+CREATE OR REPLACE FUNCTION divide_batch(run_batch bigint, piece_batches bigint[], starts integer[], until integer) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     keys uuid[];
 BEGIN
+    -- `row_entries` has the ledger's rows, and `row_amounts` and `row_labels` have their amounts and labels.
+    -- width_bucket returns the index of the last start that is not above the position, which selects the row's piece.
     WITH moved AS (
         UPDATE row_entries
-        SET batch_id = parts[width_bucket(position, starts)],
+        SET batch_id = piece_batches[width_bucket(position, starts)],
             position = position - starts[width_bucket(position, starts)]
-        WHERE batch_id = whole
+        WHERE batch_id = run_batch
+          -- The index is on (batch_id, position >> 14), so this redundant condition lets it narrow the search.
           AND position >> 14 BETWEEN starts[1] >> 14 AND until >> 14
           AND position >= starts[1]
           AND position < until
@@ -8078,43 +8819,50 @@ BEGIN
     INTO keys
     FROM moved;
     UPDATE row_amounts
-    SET batch_id = parts[width_bucket(position, starts)], position = position - starts[width_bucket(position, starts)]
-    WHERE batch_id = whole AND position >= starts[1] AND position < until;
+    SET batch_id = piece_batches[width_bucket(position, starts)],
+        position = position - starts[width_bucket(position, starts)]
+    WHERE batch_id = run_batch AND position >= starts[1] AND position < until;
     UPDATE row_labels
-    SET batch_id = parts[width_bucket(position, starts)], position = position - starts[width_bucket(position, starts)]
-    WHERE batch_id = whole AND position >= starts[1] AND position < until;
+    SET batch_id = piece_batches[width_bucket(position, starts)],
+        position = position - starts[width_bucket(position, starts)]
+    WHERE batch_id = run_batch AND position >= starts[1] AND position < until;
     -- `row_debts` has the owed rows, and `carried_by` is the batch that is delivering each of them.
-    IF EXISTS (SELECT FROM row_debts WHERE carried_by = whole) THEN
+    IF EXISTS (SELECT FROM row_debts WHERE carried_by = run_batch) THEN
         UPDATE row_debts
-        SET carried_by = parts[width_bucket(position, starts)],
+        SET carried_by = piece_batches[width_bucket(position, starts)],
             position = position - starts[width_bucket(position, starts)]
-        WHERE key = ANY (keys) AND carried_by + 0 = whole;
+        -- The + 0 keeps PostgreSQL from using the index on `carried_by`, which would read all owed rows of the run for
+        -- each call.
+        WHERE key = ANY (keys) AND carried_by + 0 = run_batch;
     END IF;
-    UPDATE row_batches SET rows_taken = rows_taken - cardinality(keys), rows_dropped = 0 WHERE id = whole;
+    -- The pieces' batches have their own counts of rows taken and dropped.
+    UPDATE row_batches SET rows_taken = rows_taken - cardinality(keys), rows_dropped = 0 WHERE id = run_batch;
 END $$;
 REVOKE ALL ON FUNCTION divide_batch FROM PUBLIC;
 COMMENT ON FUNCTION divide_batch IS
-    'Moves consecutive rows of the batch "whole" to the batches in parts. parts[i] gets the rows from position '
-    'starts[i] up to the next start, and the last part those up to until. Positions in each part begin at 0.';
+    'Moves consecutive rows of run_batch to piece_batches. piece_batches[i] gets the rows from position starts[i] up '
+    'to the next start, and the last one those up to until, which is excluded. Positions in each new batch begin at 0.';
 
-CREATE OR REPLACE FUNCTION add_pieces(named uuid, attempt uuid, pieces jsonb, keep_for interval) RETURNS text
+CREATE OR REPLACE FUNCTION add_pieces(of_job uuid, attempt uuid, pieces jsonb, keep_for interval) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-    obstacle text := obstacle_to_pieces(named, attempt);
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
-    latest timestamptz := (
+    obstacle text := obstacle_to_pieces(of_job, attempt);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    -- Pieces inherit the run's `not_after`, unless a person has retried the run. `standing_order_id` marks an automatic
+    -- retry.
+    send_until timestamptz := (
         SELECT not_after
         FROM deliveries
-        WHERE tenant_id = own.tenant_id
-          AND delivery_key = own.delivery_key
-          AND (own.replaces_job_id IS NULL OR own.standing_order_id IS NOT NULL)
+        WHERE tenant_id = this_job.tenant_id
+          AND delivery_key = this_job.delivery_key
+          AND (this_job.replaces_job_id IS NULL OR this_job.standing_order_id IS NOT NULL)
     );
     positions int4range := int4range((pieces #>> '{0,start}')::integer, (pieces #>> '{-1,end}')::integer);
     here record := database_history();
-    whole row_batches;
+    run_batch row_batches;
     piece record;
-    part bigint;
-    parts bigint[];
+    piece_batch bigint;
+    piece_batches bigint[];
     starts integer[];
 BEGIN
     IF obstacle IS NOT NULL THEN
@@ -8122,21 +8870,21 @@ BEGIN
     END IF;
     -- Lock the destination's ledgers (`row_records`), so that the rows cannot change between the check and the move.
     PERFORM FROM row_records
-    WHERE destination_id = own.destination_id AND retired_at IS NULL
+    WHERE destination_id = this_job.destination_id AND retired_at IS NULL
     ORDER BY id
     FOR NO KEY UPDATE;
-    SELECT * INTO STRICT whole FROM row_batches WHERE job_id = named AND attempt_id = attempt;
-    IF obstacle_of_rows(whole.id, int4multirange(positions), false) IS NOT NULL THEN
+    SELECT * INTO STRICT run_batch FROM row_batches WHERE job_id = of_job AND attempt_id = attempt;
+    IF obstacle_of_rows(run_batch.id, int4multirange(positions), false) IS NOT NULL THEN
         RETURN 'RowsMovedOn';
     END IF;
     IF pieces #>> '{0,serial}' IS NOT NULL THEN
         -- confirm_last_serial takes this lock too.
-        PERFORM pg_advisory_xact_lock(hashtextextended(own.destination_id::text, 2));
+        PERFORM pg_advisory_xact_lock(hashtextextended(this_job.destination_id::text, 2));
         -- Setting `spent_through` means that these numbers are never freed for reuse. So a piece that is in a backup
         -- still owns its number after a restore.
         UPDATE serial_numbers
         SET last = (pieces #>> '{-1,serial}')::bigint, spent_through = (pieces #>> '{-1,serial}')::bigint
-        WHERE destination_id = own.destination_id
+        WHERE destination_id = this_job.destination_id
           AND (next_serial(destination_id, NULL)).number = (pieces #>> '{0,serial}')::bigint
           AND NOT serial_needs_confirmation(destination_id);
         IF NOT FOUND THEN
@@ -8153,15 +8901,15 @@ BEGIN
             RAISE EXCEPTION 'a built file is not complete, or no longer kept' USING ERRCODE = 'WB008';
         END IF;
         INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, not_after, piece_value)
-        VALUES (own.tenant_id, piece.key, piece.job, latest, piece.value);
+        VALUES (this_job.tenant_id, piece.key, piece.job, send_until, piece.value);
         INSERT INTO export_jobs (
             id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, created_at,
             woken_at, known_system, known_timeline, trace_parent, piece_of, built_by
         )
         VALUES (
-            piece.job, own.tenant_id, 'Queued', 1, own.destination_id, own.scope, own.priority, piece.key,
-            own.created_by, clock_timestamp(), clock_timestamp(), here.system, here.timeline, own.trace_parent,
-            coalesce(own.replaces_job_id, named), own.built_by
+            piece.job, this_job.tenant_id, 'Queued', 1, this_job.destination_id, this_job.scope, this_job.priority,
+            piece.key, this_job.created_by, clock_timestamp(), clock_timestamp(), here.system, here.timeline,
+            this_job.trace_parent, coalesce(this_job.replaces_job_id, of_job), this_job.built_by
         );
         INSERT INTO kept_files (
             job_id, upload_id, clear_upload_id, name, row_count, is_encrypted, is_fixed, keep, needs_second_person,
@@ -8171,27 +8919,30 @@ BEGIN
             piece.job, piece.upload_id, piece.clear_upload_id, piece.name, piece.row_count, piece.is_encrypted, true,
             keep_for, false, piece.serial
         );
+        -- `turns` records the piece's serial number and its running counts (see sql/order/).
         INSERT INTO turns (original_job_id, destination_id, serial, round, counted_on, day_serial, rows_before)
         SELECT piece.job, destination_id, piece.serial, round, counts.*
-        FROM serial_numbers, next_counts(destination_id, time_in_names(named), piece.serial) AS counts
-        WHERE destination_id = own.destination_id AND piece.serial IS NOT NULL;
+        FROM serial_numbers, next_counts(destination_id, time_in_names(of_job), piece.serial) AS counts
+        WHERE destination_id = this_job.destination_id AND piece.serial IS NOT NULL;
+        -- The piece's batch copies the facts of the build. With `counts_debts`, its rows are owed again if the file
+        -- does not arrive. `has_debts` says that it may have owed rows already, because the builder has dropped some.
         INSERT INTO row_batches (
             record_id, kind, job_id, attempt_id, send, began_at, built_at, scope_digest, since, counts_debts,
             period_end, source_time, rows_read, rows_taken, rows_dropped, has_debts, latest_creation
         )
         VALUES (
-            whole.record_id, 'file', piece.job, attempt, whole.send, whole.began_at, whole.built_at, whole.scope_digest,
-            whole.since, true, whole.period_end, whole.source_time, piece."end" - piece.start, piece.taken,
-            piece.dropped, piece.dropped > 0, whole.latest_creation
+            run_batch.record_id, 'file', piece.job, attempt, run_batch.send, run_batch.began_at, run_batch.built_at,
+            run_batch.scope_digest, run_batch.since, true, run_batch.period_end, run_batch.source_time,
+            piece."end" - piece.start, piece.taken, piece.dropped, piece.dropped > 0, run_batch.latest_creation
         )
         RETURNING id
-        INTO part;
-        INSERT INTO row_files (upload_id, batch_id, positions) VALUES (piece.upload_id, part, '{[0,)}');
-        PERFORM add_wakeup(piece.job, own.priority, clock_timestamp());
-        parts := parts || part;
+        INTO piece_batch;
+        INSERT INTO row_files (upload_id, batch_id, positions) VALUES (piece.upload_id, piece_batch, '{[0,)}');
+        PERFORM add_wakeup(piece.job, this_job.priority, clock_timestamp());
+        piece_batches := piece_batches || piece_batch;
         starts := starts || piece.start;
     END LOOP;
-    PERFORM divide_batch(whole.id, parts, starts, upper(positions));
+    PERFORM divide_batch(run_batch.id, piece_batches, starts, upper(positions));
     RETURN 'Done';
 END $$;
 REVOKE ALL ON FUNCTION add_pieces FROM PUBLIC;
@@ -8199,7 +8950,10 @@ COMMENT ON FUNCTION add_pieces IS
     'Creates the jobs of some consecutive pieces, and gives each its stored file, its serial number and its rows. '
     'Returns Done, or creates nothing and returns the result of obstacle_to_pieces, RowsMovedOn (the rows must not be '
     'sent any more) or CounterMovedOn (the serial numbers in the files are not the next ones, or the counter needs '
-    'confirmation).';
+    'confirmation). Each element of pieces has the delivery key (key), the value that its rows share (value), its '
+    'serial number or null (serial), its positions in the run''s batch (from start up to end, which is excluded), how '
+    'many rows the builder received (taken) and how many fewer it reported (dropped). Its other keys are columns of '
+    'kept_files. keep_for is how long the files are kept after sending.';
 GRANT EXECUTE ON FUNCTION add_pieces TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION undelivered_pieces(run uuid) RETURNS TABLE (original uuid, standing text, ended_at timestamptz)
@@ -8210,29 +8964,31 @@ BEGIN
     FROM export_jobs
     WHERE piece_of = run AND status IN ('Queued', 'Running', 'Delivering') AND replaces_job_id IS NULL
     UNION ALL
-    SELECT first.id,
+    SELECT first_job.id,
            CASE
                WHEN (shown).status <> 'Failed' THEN status_of_piece(shown)
                WHEN outcome_of_rows(shown) = 'in_doubt' THEN 'unknown'
                WHEN pending_automatic_retry(shown) IS NOT NULL THEN 'under_way'
                ELSE status_of_piece(shown)
            END,
-           -- Evidence may show only later that a piece has not arrived.
+           -- The time of the piece's latest event, because it may be settled as not delivered long after its attempt.
+           -- DeliveryEvidence only records what was seen, and decides nothing.
            (
-               SELECT coalesce(max(recorded_at), first.created_at)
+               SELECT coalesce(max(recorded_at), first_job.created_at)
                FROM export_attempt_events
                WHERE job_id = (shown).id AND kind <> 'DeliveryEvidence'
            )
-    FROM export_jobs AS first,
+    FROM export_jobs AS first_job,
          LATERAL (
+             -- The job that determines the piece's status, among the original and its replacements.
              SELECT shown
              FROM export_jobs AS shown
-             WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key
+             WHERE tenant_id = first_job.tenant_id AND delivery_key = first_job.delivery_key
              ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1
          ) AS latest
-    WHERE first.piece_of = run
-      AND first.status IN ('Failed', 'OutcomeUnknown', 'Canceled', 'Stopped', 'Rejected')
-      AND first.replaces_job_id IS NULL
+    WHERE first_job.piece_of = run
+      AND first_job.status IN ('Failed', 'OutcomeUnknown', 'Canceled', 'Stopped', 'Rejected')
+      AND first_job.replaces_job_id IS NULL
       AND (shown).status <> 'Completed';
 END $$;
 REVOKE ALL ON FUNCTION undelivered_pieces FROM PUBLIC;
@@ -8241,23 +8997,26 @@ COMMENT ON FUNCTION undelivered_pieces IS
     'standing) and the time at which it ended. The statuses are those of status_of_piece, but a failed piece counts as '
     'unknown if its rows may have arrived, and as under_way if an automatic retry is pending.';
 
-CREATE OR REPLACE FUNCTION next_step_of_run(own export_jobs, delivery deliveries, missing bigint) RETURNS text
+CREATE OR REPLACE FUNCTION next_step_of_run(this_job export_jobs, delivery deliveries, missing bigint) RETURNS text
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     run uuid := delivery.original_job_id;
     may_build boolean := NOT EXISTS (
-        SELECT FROM cancellation_requests WHERE tenant_id = own.tenant_id AND job_id = own.id
+        SELECT FROM cancellation_requests WHERE tenant_id = this_job.tenant_id AND job_id = this_job.id
     );
-    has_pieces boolean := (
-        SELECT rules @? '$.rows.queries.*.in_pieces' FROM destinations WHERE id = own.destination_id
+    -- Whether the destination's present rules still divide a query into pieces.
+    still_divides boolean := (
+        SELECT rules @? '$.rows.queries.*.in_pieces' FROM destinations WHERE id = this_job.destination_id
     );
     rest record;
 BEGIN
-    -- Summarize the undelivered pieces:
+    -- Summarize the undelivered pieces, whose status is in the column `standing`:
     -- - is_open: a piece has failed or has an unknown outcome.
     -- - is_carried: another file is delivering rows of a postponed piece.
     -- - is_due: a piece was postponed after the last build, and has rows that a new build can take.
-    -- - lacks_rows: some of the run's rows have not been sent.
+    -- - lacks_rows: some of the run's rows have not been sent. Either a piece is unsent, or a postponed piece has rows
+    --   that are still owed, or that are in no file, for example because they were written off.
+    -- OFFSET 0 keeps PostgreSQL from merging a subquery into a join, so that it stays an index lookup for each row.
     SELECT bool_or(standing IN ('failed', 'unknown')) AS is_open, bool_or(is_carried) AS is_carried,
            bool_or(is_due AND ended_at > delivery.pieces_built_at) AS is_due,
            bool_or(
@@ -8293,11 +9052,11 @@ BEGIN
            missing > 0
            OR (
                rest.is_due
-               AND has_pieces
+               AND still_divides
                AND 10 > (
                    SELECT count(*)
                    FROM row_batches
-                   WHERE job_id = own.id
+                   WHERE job_id = this_job.id
                      AND built_at > (
                          SELECT coalesce(max(publish_intended_at), '-infinity')
                          FROM export_jobs
@@ -8314,8 +9073,10 @@ BEGIN
            AND (
                rest.is_carried
                OR EXISTS (
-                   -- Another run may have taken the rows of an interrupted build.
-                   SELECT FROM batches_of_delivery(own.tenant_id, own.delivery_key) AS batch, rows_owed_by(batch)
+                   -- Another run may have taken the rows of an interrupted build. Rows that this run left for a later
+                   -- file (`is_surplus`) do not count.
+                   SELECT FROM batches_of_delivery(this_job.tenant_id, this_job.delivery_key) AS batch,
+                          rows_owed_by(batch)
                    WHERE is_carried AND NOT is_surplus
                )
            )
@@ -8327,10 +9088,12 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION next_step_of_run FROM PUBLIC;
 COMMENT ON FUNCTION next_step_of_run IS
-    'Returns what a queued run does once none of its pieces is under way: build, wait, complete, or end (without being '
-    'complete). missing is the number of pieces that were planned but not created.';
+    'Returns what a queued run does once none of its pieces is under way: build (again, to create more pieces), wait '
+    '(for a piece that has failed or has an unknown outcome, or for another file that has its rows), complete, or end '
+    '(without being complete). A run with a cancellation request does not build. missing is the number of pieces that '
+    'were planned but not created.';
 
-CREATE OR REPLACE FUNCTION pieces_needing_attention(run export_jobs, most integer)
+CREATE OR REPLACE FUNCTION pieces_needing_attention(run export_jobs, max_count integer)
 RETURNS TABLE (job uuid, delivery_key text, name text, state text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp ROWS 5 AS $$
 DECLARE
@@ -8355,21 +9118,21 @@ BEGIN
                one.state
         FROM open_problems AS one
         WHERE id = problem AND needs_person;
-        most := most - FOUND::integer;
-        EXIT WHEN most = 0;
+        max_count := max_count - FOUND::integer;
+        EXIT WHEN max_count = 0;
     END LOOP;
 END $$;
 REVOKE ALL ON FUNCTION pieces_needing_attention FROM PUBLIC;
 COMMENT ON FUNCTION pieces_needing_attention IS
-    'Returns up to "most" pieces of a run that need attention, in the order in which their problems were opened.';
+    'Returns up to max_count pieces of a run that need attention, in the order in which their problems were opened.';
 GRANT EXECUTE ON FUNCTION pieces_needing_attention TO waybill_api, waybill_corrector, waybill_reader;
 
-CREATE OR REPLACE FUNCTION describe_pieces(own export_jobs) RETURNS jsonb
+CREATE OR REPLACE FUNCTION describe_pieces(this_job export_jobs) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
 SET enable_seqscan = off AS $$
 DECLARE
     delivery deliveries := (
-        SELECT one FROM deliveries AS one WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+        SELECT one FROM deliveries AS one WHERE tenant_id = this_job.tenant_id AND delivery_key = this_job.delivery_key
     );
     run uuid := delivery.original_job_id;
     created record;
@@ -8389,7 +9152,7 @@ BEGIN
            count(*) FILTER (WHERE standing = 'unsent') AS unsent,
            -- Postponed pieces whose rows have gone into later pieces. They are left out of the total.
            count(*) FILTER (
-               WHERE standing = 'postponed' AND (own.status = 'Completed' OR ended_at < delivery.pieces_built_at)
+               WHERE standing = 'postponed' AND (this_job.status = 'Completed' OR ended_at < delivery.pieces_built_at)
            ) AS followed
     INTO rest
     FROM undelivered_pieces(run);
@@ -8399,17 +9162,20 @@ BEGIN
         'delivered_rows', created.rows,
         'last_number', delivery.last_piece,
         'has_begun', pieces_have_begun(run),
-        'problems', ARRAY(SELECT to_jsonb(one) FROM pieces_needing_attention(own, 5) AS one),
+        'problems', ARRAY(SELECT to_jsonb(one) FROM pieces_needing_attention(this_job, 5) AS one),
         'next', CASE
-            WHEN own.status <> 'Queued' THEN NULL
+            WHEN this_job.status <> 'Queued' THEN NULL
             WHEN rest.under_way > 0 THEN 'wait'
-            ELSE next_step_of_run(own, delivery, delivery.planned_pieces - created.pieces)
+            ELSE next_step_of_run(this_job, delivery, delivery.planned_pieces - created.pieces)
         END
     );
 END $$;
 REVOKE ALL ON FUNCTION describe_pieces FROM PUBLIC;
 COMMENT ON FUNCTION describe_pieces IS
-    'Returns as JSON the progress of a run''s pieces, and what the run does next. Null for a job that is not a run.';
+    'Returns as JSON the progress of a run''s pieces, and what the run does next. Null for a job that is not a run. '
+    'total, delivered, under_way, failed, unknown and unsent count pieces, and delivered_rows counts rows. last_number '
+    'is the highest number given to a piece, has_begun says that a piece may have arrived, and problems lists up to '
+    'five pieces that need attention. next is the next step (see next_step_of_run), or null unless the run is queued.';
 GRANT EXECUTE ON FUNCTION describe_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -8423,7 +9189,7 @@ DECLARE
     );
     pieces jsonb;
 BEGIN
-    SELECT own.state, own.job INTO state, job FROM delivery_state(tenant, key) AS own;
+    SELECT of_delivery.state, of_delivery.job INTO state, job FROM delivery_state(tenant, key) AS of_delivery;
     IF state = 'delivered'
        AND EXISTS (
            SELECT FROM unread_results
@@ -8439,6 +9205,9 @@ BEGIN
         RETURN;
     END IF;
     pieces := (SELECT describe_pieces(one) FROM export_jobs AS one WHERE id = job);
+    -- sql/states/codes.sql explains the states. A piece that needs attention gives its state to the run. Otherwise the
+    -- pieces matter only if the run itself looks finished. It is then shown as given up ('dismissed') if a piece is
+    -- unsent, or if a person has given up a piece whose outcome was contradicted.
     state := CASE
         WHEN pieces -> 'problems' <> '[]' THEN pieces #>> '{problems,0,state}'
         WHEN state NOT IN ('delivered', 'rows_settled') THEN state
@@ -8469,14 +9238,15 @@ COMMENT ON FUNCTION state_with_pieces IS
 GRANT EXECUTE ON FUNCTION state_with_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION complete_run(named uuid) RETURNS boolean
+CREATE OR REPLACE FUNCTION complete_run(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs;
+    this_job export_jobs;
 BEGIN
-    SELECT * INTO own FROM export_jobs WHERE id = named FOR NO KEY UPDATE;
+    SELECT * INTO this_job FROM export_jobs WHERE id = of_job FOR NO KEY UPDATE;
     UPDATE export_jobs SET status = 'Completed', completed_by_pieces = true
-    WHERE id = named AND (SELECT NOT job_in_recovery_mode(own) AND describe_pieces(own) ->> 'next' = 'complete');
+    WHERE id = of_job
+      AND (SELECT NOT job_in_recovery_mode(this_job) AND describe_pieces(this_job) ->> 'next' = 'complete');
     RETURN FOUND;
 END $$;
 REVOKE ALL ON FUNCTION complete_run FROM PUBLIC;
@@ -8485,18 +9255,20 @@ COMMENT ON FUNCTION complete_run IS
     'may make that transition directly.';
 GRANT EXECUTE ON FUNCTION complete_run TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION without_value(words text, value text) RETURNS text LANGUAGE sql IMMUTABLE
+CREATE OR REPLACE FUNCTION mask_piece_value(clear_text text, value text) RETURNS text LANGUAGE sql IMMUTABLE
 RETURN CASE
-    -- A short number is masked only where it stands alone. If the value is 2, masking the 2 in a date as well would
-    -- reveal the value.
-    WHEN value ~ '^[0-9]{1,3}$' AND value = ANY (regexp_split_to_array(words, '[^0-9]+'))
-        THEN regexp_replace(words, '(?<![0-9])' || value || '(?![0-9])', '***', 'g')
-    ELSE replace(words, value, '***')
+    -- If a short number stands alone somewhere in the text, it is masked only there. If the value is 2, masking the 2
+    -- in a date as well would reveal the value. Otherwise it is part of a longer number, such as the padded 0002, and
+    -- every occurrence is masked.
+    WHEN value ~ '^[0-9]{1,3}$' AND value = ANY (regexp_split_to_array(clear_text, '[^0-9]+'))
+        THEN regexp_replace(clear_text, '(?<![0-9])' || value || '(?![0-9])', '***', 'g')
+    ELSE replace(clear_text, value, '***')
 END;
-REVOKE ALL ON FUNCTION without_value FROM PUBLIC;
-COMMENT ON FUNCTION without_value IS
-    'Returns the text in words with each occurrence of a piece''s value replaced by ***.';
-GRANT EXECUTE ON FUNCTION without_value TO PUBLIC;
+REVOKE ALL ON FUNCTION mask_piece_value FROM PUBLIC;
+COMMENT ON FUNCTION mask_piece_value IS
+    'Returns clear_text with a piece''s value replaced by ***. A number of up to three digits that stands alone '
+    'somewhere in the text is replaced only where it does.';
+GRANT EXECUTE ON FUNCTION mask_piece_value TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION piece_masks(ids uuid[], except_tenants uuid[]) RETURNS TABLE (clear text, masked text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
@@ -8508,16 +9280,22 @@ BEGIN
         SELECT job, piece_value AS value
         FROM export_jobs AS job,
              LATERAL (
+                 -- OFFSET 0 keeps PostgreSQL from merging a subquery into a join, so that it stays an index lookup for
+                 -- each row.
                  SELECT piece_value FROM deliveries WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
                  OFFSET 0
              ) AS delivery
+        -- `answer_parts` links an answer to the jobs that it is about. Besides a piece, its resend or replacement can
+        -- have a value.
         WHERE id = ANY (ids || ARRAY(SELECT job_id FROM answer_parts WHERE answer_id = ANY (ids)))
           AND coalesce(piece_of, resends, replaces_job_id) IS NOT NULL
           AND tenant_id <> ALL (except_tenants)
           AND piece_value IS NOT NULL
     LOOP
+        -- The value can appear in the file's name, in its reference, and in the name of an answer about it. A name is
+        -- masked in three forms: in full, without its folders, and also without extensions such as .csv.gz.
         RETURN QUERY
-        SELECT DISTINCT form, without_value(form, piece.value)
+        SELECT DISTINCT form, mask_piece_value(form, piece.value)
         FROM (
             VALUES (piece.value), ((piece.job).expected_file_name), (reference_of(piece.job))
             UNION ALL
@@ -8574,20 +9352,20 @@ BEGIN
         RETURN;
     END IF;
     standing_order := active.id;
-    -- A setting covers only jobs that fail after it was made. A failure under an earlier setting stays covered when the
-    -- setting changes, unless a restore lies in between, or one of the settings since then allowed no further retry of
-    -- this delivery.
+    -- A setting covers only jobs that fail after it was made, which is shown by a later event of the job other than a
+    -- mere observation (DeliveryEvidence). A failure under an earlier setting stays covered when the setting changes,
+    -- unless a restore lies in between, or one of the settings since then allowed no further retry of this delivery.
     IF NOT EXISTS (
-        SELECT FROM standing_orders AS given
+        SELECT FROM standing_orders AS setting
         JOIN export_attempt_events AS event
-            ON event.job_id = failed.id AND event.kind <> 'DeliveryEvidence' AND event.recorded_at > given.recorded_at
-        WHERE given.destination_id = failed.destination_id
+            ON event.job_id = failed.id AND event.kind <> 'DeliveryEvidence' AND event.recorded_at > setting.recorded_at
+        WHERE setting.destination_id = failed.destination_id
           AND (
-              given.id = active.id
+              setting.id = active.id
               OR NOT EXISTS (
                   SELECT FROM standing_orders AS later
-                  WHERE later.destination_id = given.destination_id
-                    AND later.id >= given.id
+                  WHERE later.destination_id = setting.destination_id
+                    AND later.id >= setting.id
                     AND (
                         (later.known_system, later.known_timeline) <> (active.known_system, active.known_timeline)
                         OR later.times <= (
@@ -8630,6 +9408,8 @@ BEGIN
            )
        )
     THEN
+        -- The uploaded file was removed, or later deliveries have passed this one. Or the job is a resend, a piece or
+        -- part of a set, which cannot be built again, and its kept file cannot be reused or its set has ended.
         verdict := 'not_replaceable';
     ELSIF failed.publish_intended_at IS NOT NULL OR failed.failure_reason NOT IN ('AttemptsExhausted', 'NotDelivered')
     THEN
@@ -8639,6 +9419,7 @@ BEGIN
     ELSIF automatic_retry_in_recovery_mode(failed.destination_id) THEN
         verdict := 'not_renewed';
     ELSIF NOT is_unsent(failed) THEN
+        -- Unlike the check of the publish fence above, this one covers all jobs of the delivery.
         verdict := 'may_have_arrived';
     ELSE
         verdict := coalesce(
@@ -8650,12 +9431,13 @@ END $$;
 REVOKE ALL ON FUNCTION automatic_retry_outlook FROM PUBLIC;
 COMMENT ON FUNCTION automatic_retry_outlook IS
     'Returns whether a failed job will be retried automatically, and the id of the active setting. The verdict due '
-    'means that the next sweep retries it. With held (recovery mode) and waits_for_newer (a newer file with the same '
-    'name is being sent), it may be retried later. The other verdicts say why it will not be: failed_before (it failed '
-    'before retries were turned on), canceled, build_failed, used_up, too_late (not_after has passed), '
-    'not_replaceable, may_have_arrived, not_renewed (the setting is from before a restore) and overtaken (a newer file '
-    'has superseded it). No row if automatic retries are off, the destination is retired, or the job is purged, not '
-    'Failed or not the latest of its delivery.';
+    'means that the next periodic call of create_automatic_retries retries it. With held (recovery mode) and '
+    'waits_for_newer (a newer file with the same name is being sent), it may be retried later. The other verdicts say '
+    'why it will not be: failed_before (it failed before retries were turned on), canceled, build_failed, used_up (it '
+    'has had all its retries), too_late (not_after has passed), not_replaceable (its file or its position in the order '
+    'is gone), may_have_arrived, not_renewed (the setting is from before a restore) and overtaken (a newer file has '
+    'superseded it). No row if automatic retries are off, the destination is retired, or the job is purged, not Failed '
+    'or not the latest of its delivery.';
 GRANT EXECUTE ON FUNCTION automatic_retry_outlook TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -8672,12 +9454,14 @@ COMMENT ON FUNCTION pending_automatic_retry IS
     'Returns the id of the automatic retry setting that will retry this job, or may still do so. Otherwise null.';
 GRANT EXECUTE ON FUNCTION pending_automatic_retry TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION create_automatic_retries(most integer) RETURNS TABLE (job uuid, replaces uuid, standing_order bigint)
+CREATE OR REPLACE FUNCTION create_automatic_retries(max_count integer)
+RETURNS TABLE (job uuid, replaces uuid, standing_order bigint)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     candidate export_jobs;
 BEGIN
-    -- Only one host sweeps at a time, so that its count of retries includes those that other hosts have created.
+    -- Only one host runs this sweep at a time, so that its count of retries includes those that other hosts have
+    -- created.
     PERFORM pg_advisory_xact_lock(hashtextextended('standing orders', 0));
     FOR candidate IN
         SELECT failed.*
@@ -8689,7 +9473,7 @@ BEGIN
         JOIN export_jobs AS failed USING (destination_id)
         CROSS JOIN automatic_retry_outlook(failed) AS outlook
         WHERE active.times > 0 AND failed.status = 'Failed' AND outlook.verdict = 'due'
-        ORDER BY failed.created_at LIMIT most
+        ORDER BY failed.created_at LIMIT max_count
     LOOP
         -- Avoid a race with a cancellation, which locks its job's row. If a job of the delivery is locked, skip the
         -- delivery in this sweep. Otherwise a cancellation has either committed, and the next statement sees it, or it
@@ -8730,8 +9514,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION create_automatic_retries FROM PUBLIC;
 COMMENT ON FUNCTION create_automatic_retries IS
-    'Creates a replacement for up to "most" failed jobs whose automatic retry is due, and returns them. The database '
-    'roles of a host cannot insert such jobs directly.';
+    'Creates a replacement for up to max_count failed jobs whose automatic retry is due, and returns each new job with '
+    'the original job and the id of the setting. The database roles of a host cannot insert such jobs directly.';
 GRANT EXECUTE ON FUNCTION create_automatic_retries TO waybill_recovery;
 
 CREATE OR REPLACE FUNCTION is_unsent(failed export_jobs) RETURNS boolean
@@ -8762,22 +9546,23 @@ COMMENT ON FUNCTION is_unsent IS
     'a later resend has superseded it.';
 GRANT EXECUTE ON FUNCTION is_unsent TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION newer_delivery(own export_jobs) RETURNS TABLE (newer_job uuid, arrived boolean)
+CREATE OR REPLACE FUNCTION newer_delivery(this_job export_jobs) RETURNS TABLE (newer_job uuid, arrived boolean)
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    due timestamptz := public.first_due(own);
-    place public.final_name_uses;
-    -- A job's name is recorded only at cutoff 2. Before that it is known if the destination has just one name.
+    due timestamptz := public.first_due(this_job);
+    name_use public.final_name_uses;
+    -- A job's name is recorded only at cutoff 2. Before that it is known if the destination has just one name, which
+    -- means that its pattern for final names has no placeholder or wildcard.
     has_one_name boolean := EXISTS (
         SELECT FROM public.destinations
-        WHERE id = own.destination_id
+        WHERE id = this_job.destination_id
           AND contract @> '{"names_reused": true}'
           AND manifest #>> '{names,final}' !~ '[{*?]'
     );
 BEGIN
-    SELECT used.* INTO place
+    SELECT used.* INTO name_use
     FROM public.export_jobs AS job JOIN public.final_name_uses AS used ON used.job_id = job.id
-    WHERE job.tenant_id = own.tenant_id AND job.delivery_key = own.delivery_key
+    WHERE job.tenant_id = this_job.tenant_id AND job.delivery_key = this_job.delivery_key
     ORDER BY used.used_at DESC LIMIT 1;
 
     -- Look first for a newer file that may have arrived, and then for one that is being sent. A queued job does not
@@ -8785,15 +9570,15 @@ BEGIN
     FOREACH arrived IN ARRAY ARRAY[true, false] LOOP
         SELECT job.id INTO newer_job
         FROM public.final_name_uses AS used JOIN public.export_jobs AS job ON job.id = used.job_id
-        WHERE used.folded_name = place.folded_name AND used.directory = place.directory AND used.used_at > due
-          AND public.name_spaces_overlap(used.endpoint, place.endpoint) AND public.first_due(job) > due
+        WHERE used.folded_name = name_use.folded_name AND used.directory = name_use.directory AND used.used_at > due
+          AND public.name_spaces_overlap(used.endpoint, name_use.endpoint) AND public.first_due(job) > due
           AND CASE WHEN arrived THEN job.status = 'Completed' OR public.may_have_arrived(job)
                    ELSE job.status IN ('Delivering', 'OutcomeUnknown') END
         ORDER BY used.used_at DESC LIMIT 1;
         IF newer_job IS NULL AND has_one_name THEN
             SELECT job.id INTO newer_job
             FROM public.export_jobs AS job
-            WHERE job.destination_id = own.destination_id AND job.created_at > due AND public.first_due(job) > due
+            WHERE job.destination_id = this_job.destination_id AND job.created_at > due AND public.first_due(job) > due
               AND CASE WHEN arrived THEN job.status = 'Completed' OR public.may_have_arrived(job)
                        ELSE job.status IN ('Running', 'Delivering', 'OutcomeUnknown') END
             ORDER BY job.created_at DESC LIMIT 1;
@@ -8820,7 +9605,8 @@ BEGIN
               AND (
                   replacement.standing_order_id IS NOT NULL
                   -- A person may decide to overwrite a newer file with an older one. That decision does not cover a
-                  -- file that was published after the person created the replacement.
+                  -- file that was published after the person created the replacement. This matters only if the contract
+                  -- lets a file overwrite the previous one (`overwrites_last`).
                   OR (
                       job.publish_intended_at > replacement.created_at
                       AND EXISTS (
@@ -8849,12 +9635,17 @@ BEGIN
     NEW.piece_of := original.piece_of;
     NEW.resends := original.resends;
     IF must_be_rebuilt(NEW.tenant_id, NEW.delivery_key) THEN
-        -- This also discards the members of a set that was not approved.
+        -- The last file was not approved, so the replacement builds a new one. Setting `builds_anew` also discards the
+        -- members of its set (see is_discarded).
         NEW.builds_anew := true;
         of_set := NULL;
     END IF;
     SELECT * INTO kept FROM file_for_replacement(NEW.tenant_id, NEW.delivery_key) WHERE NOT NEW.builds_anew;
-    -- `turns.released_by` is set if a person has let later deliveries pass this one in the delivery order.
+    -- No replacement is created in these four cases:
+    -- - A person has let later deliveries pass this one in the delivery order (`turns.released_by`).
+    -- - The stored file that it would send was removed.
+    -- - It has no kept file, and cannot build one because it is part of a set, a resend or a piece.
+    -- - Its set cannot be completed.
     IF (
         SELECT released_by FROM turns WHERE original_job_id = coalesce(of_set, NEW.replaces_job_id) FOR SHARE
     ) IS NOT NULL
@@ -8880,6 +9671,8 @@ BEGIN
              kept.waits_because;
     END IF;
     IF kept.job_id IS NOT NULL THEN
+        -- Copy the kept file to the replacement, which must send exactly that file (`is_fixed`). `built_by` names the
+        -- builder that made it.
         NEW.built_by := (SELECT built_by FROM export_jobs WHERE id = kept.job_id);
         SELECT NEW.id, true INTO kept.job_id, kept.is_fixed;
         INSERT INTO kept_files SELECT kept.*;
@@ -8893,7 +9686,7 @@ COMMENT ON FUNCTION guard_replacement IS
     'the previous job, if that can be reused.';
 
 CREATE OR REPLACE FUNCTION create_resend(
-    new_job uuid, named uuid, person text, reason text, other_name text, whole_set boolean, OUT outcome text,
+    new_job uuid, of_job uuid, person text, reason text, other_name text, whole_set boolean, OUT outcome text,
     OUT about uuid
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -8901,28 +9694,34 @@ DECLARE
     original export_jobs := (
         SELECT one
         FROM export_jobs AS one
-        WHERE id = (SELECT coalesce(replaces_job_id, id) FROM export_jobs WHERE id = named)
+        WHERE id = (SELECT coalesce(replaces_job_id, id) FROM export_jobs WHERE id = of_job)
     );
-    first export_jobs := (SELECT one FROM export_jobs AS one WHERE id = coalesce(original.resends, original.id));
+    -- The original job of the delivery that first sent the file.
+    first_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = coalesce(original.resends, original.id));
+    -- For each file to resend, in sending order, the job that delivered it.
     sent export_jobs[];
     created export_jobs;
     key text;
 BEGIN
-    -- One resend at a time for a delivery and its members.
-    PERFORM pg_advisory_xact_lock(hashtextextended(coalesce(first.member_of, first.id)::text, 4));
+    -- Only one resend at a time is created for a delivery and its members. The seed 4 separates this lock from other
+    -- kinds of advisory lock.
+    PERFORM pg_advisory_xact_lock(hashtextextended(coalesce(first_job.member_of, first_job.id)::text, 4));
     sent := ARRAY(
         SELECT job
         FROM jobs_of_set(original.id)
         WHERE whole_set OR (job).delivery_key = original.delivery_key
         ORDER BY place
     );
-    -- If the named job is itself a resend, which may have failed, take the files from the first delivery.
+    -- If of_job is itself a resend, which may have failed, take the files from the first delivery. The last row of
+    -- jobs_of_set is the given job's own file.
     sent := ARRAY(
         SELECT (
             SELECT job FROM jobs_of_set(coalesce(one.resends, one.replaces_job_id, one.id)) ORDER BY place DESC LIMIT 1
         )
         FROM unnest(sent) AS one
     );
+    -- A member counts as delivered if a restore has lost the attempts of its set, and a person has closed the set as
+    -- delivered (`delivery_forgotten`).
     SELECT 'NotDelivered', id
     INTO outcome, about
     FROM unnest(sent) AS one
@@ -8932,6 +9731,7 @@ BEGIN
     IF FOUND THEN
         RETURN;
     END IF;
+    -- Keep the stored files from being removed until the resend commits.
     PERFORM FROM uploads
     WHERE id IN (SELECT upload_id FROM kept_files JOIN unnest(sent) AS one ON one.id = job_id)
     FOR SHARE;
@@ -8949,6 +9749,7 @@ BEGIN
     IF FOUND THEN
         RETURN;
     END IF;
+    -- `row_files` says which of the ledger's rows are in a file. A resend must not repeat an older version of a row.
     SELECT 'Outdated', one.id INTO outcome, about
     FROM unnest(sent) AS one JOIN kept_files AS kept ON kept.job_id = one.id JOIN row_files USING (upload_id)
     WHERE obstacle_of_rows(batch_id, positions, true) = 'outdated' LIMIT 1;
@@ -8965,17 +9766,18 @@ BEGIN
     IF FOUND THEN
         RETURN;
     END IF;
-    key := first.delivery_key || '/resend-'
-        || (SELECT count(*) + 1 FROM export_jobs WHERE resends = first.id AND replaces_job_id IS NULL);
+    key := first_job.delivery_key || '/resend-'
+        || (SELECT count(*) + 1 FROM export_jobs WHERE resends = first_job.id AND replaces_job_id IS NULL);
+    -- `partner_key` is the key that file names and acknowledgments show, which remains that of the first delivery.
     INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, partner_key, resend_reason, piece_value)
     SELECT tenant_id, key, new_job, coalesce(partner_key, delivery_key), reason, piece_value
-    FROM deliveries WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key;
+    FROM deliveries WHERE tenant_id = first_job.tenant_id AND delivery_key = first_job.delivery_key;
     INSERT INTO export_jobs (
         id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, woken_at,
         known_system, known_timeline, resends, built_by
     )
-    SELECT new_job, first.tenant_id, 'Queued', 1, first.destination_id, first.scope, first.priority, key, person,
-           clock_timestamp(), system, timeline, first.id, sent[1].built_by
+    SELECT new_job, first_job.tenant_id, 'Queued', 1, first_job.destination_id, first_job.scope, first_job.priority,
+           key, person, clock_timestamp(), system, timeline, first_job.id, sent[1].built_by
     FROM database_history()
     RETURNING * INTO created;
     PERFORM wake_job(new_job);
@@ -9002,9 +9804,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION create_resend FROM PUBLIC;
 COMMENT ON FUNCTION create_resend IS
-    'Creates the job new_job, which sends the kept file of the delivered job "named" again, or with whole_set all '
-    'files of its set. other_name renames a single file. The outcome is Created, NotDelivered, NotKept (the content is '
-    'not stored), Outdated (its rows are out of date) or ResendOpen (another resend is not finished). about is the new '
+    'Creates the job new_job, which sends the kept file of the delivered job of_job again, or with whole_set all files '
+    'of its set. other_name renames a single file. The outcome is Created, NotDelivered, NotKept (the content is not '
+    'stored), Outdated (its rows are out of date) or ResendOpen (another resend is not finished). about is the new '
     'job, or the job that prevents the resend.';
 GRANT EXECUTE ON FUNCTION create_resend TO waybill_api;
 
@@ -9015,6 +9817,8 @@ BEGIN
     FROM (
         SELECT job AS job_id, sent_at + period AS ends_at
         FROM public.answer_waits(destination, NULL, statement_timestamp())
+        -- `is_silent` means that the reader treats silence as acceptance. It then lacks no answer, but a refusal may
+        -- still come until the period ends.
         WHERE lacks_answer OR is_silent
         UNION ALL
         SELECT job_id, looks.until
@@ -9049,6 +9853,8 @@ BEGIN
                        EXISTS (SELECT FROM open_periods WHERE destination_id = retired.id AND closed_at IS NULL)
                    ),
                    (
+                       -- `attention_why` is an error at the destination that a person must fix. Answers are still
+                       -- fetched after a retirement, so they are a concern only if that may not work.
                        'awaited_answers', attention_why,
                        (
                            attention_since IS NOT NULL
@@ -9070,11 +9876,11 @@ COMMENT ON FUNCTION retirement_concerns IS
 GRANT EXECUTE ON FUNCTION retirement_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION concerns_at(chosen uuid[])
+CREATE OR REPLACE FUNCTION concerns_at(destination_ids uuid[])
 RETURNS TABLE (kind text, destination_id uuid, job_id uuid, subject text, why text, answer_id uuid)
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
 BEGIN
-    RETURN QUERY SELECT * FROM public.open_concerns AS concern WHERE concern.destination_id = ANY (chosen);
+    RETURN QUERY SELECT * FROM public.open_concerns AS concern WHERE concern.destination_id = ANY (destination_ids);
 END $$;
 REVOKE ALL ON FUNCTION concerns_at FROM PUBLIC;
 COMMENT ON FUNCTION concerns_at IS 'Returns the open concerns of a few destinations, which it finds by index.';
@@ -9139,6 +9945,8 @@ BEGIN
               AND setting = 'on'
               AND source NOT IN ('user', 'database user', 'client', 'session')
         ),
+        -- API tokens that have been used, and expire within two weeks or have expired. One is left out if it has been
+        -- rotated: a longer-lived token with the same name and at least the same tenants was used more recently.
         'expiring_tokens', ARRAY(
             SELECT jsonb_build_object(
                 'id', id, 'name', name, 'expires_at', expires_at, 'has_expired', expires_at < moment
@@ -9158,6 +9966,7 @@ BEGIN
                     AND successor.last_used_at > token.last_used_at
               )
         ),
+        -- `webhooks` has all notification channels, including mail. One without `types` subscribes to nothing.
         'refused_recipients', ARRAY(
             SELECT jsonb_build_object('address', key, 'channel', name, 'reply', value)
             FROM webhooks, jsonb_each_text(refused_recipients)
@@ -9170,6 +9979,7 @@ BEGIN
                 'tenant', coalesce(tenant_name, tenant_id::text),
                 'enabled', enabled,
                 'attention_why', attention_why,
+                -- The destination is unreachable: its latest connections have failed.
                 'paused', pause_failures > 0,
                 'has_windows', rules @? '$.window[0]'
             )
@@ -9179,6 +9989,8 @@ BEGIN
                             count(*) FILTER (WHERE status = 'Running') AS running,
                             count(*) FILTER (WHERE status = 'Delivering') AS delivering,
                             count(*) FILTER (WHERE status = 'OutcomeUnknown') AS unknown,
+                            -- The sweeper wakes a queued job whose wake-up message was lost. The doctor reports jobs
+                            -- that needed this three times.
                             count(*) FILTER (WHERE status = 'Queued' AND sweep_count >= 3) AS swept_often,
                             (
                                 array_agg(id ORDER BY greatest(created_at, not_before)) FILTER (WHERE is_due)
@@ -9193,18 +10005,21 @@ BEGIN
                                   AND destination_id <> ALL (behind_approval)
                                   AND coalesce(member_of, replaces_job_id, export_jobs.id)
                                       NOT IN (SELECT unnest(unapproved)) AS is_due
-                          ) AS now
+                          ) AS queue
                      WHERE destination_id = destinations.id
                        AND status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
                  ) AS jobs
             ORDER BY name
         ),
+        -- `outbox_claims` has the sending status of each outbox entry. Its channel is the broker, which carries the
+        -- wake-ups of jobs, or a notification channel. `dead` counts the entries that were given up.
         'channels', ARRAY(
             SELECT to_jsonb(live) || jsonb_build_object(
                 'name', known.name,
                 'dead', (
                     SELECT count(*) FROM outbox_claims WHERE channel = known.name AND dead_lettered_at IS NOT NULL
                 ),
+                -- Entries that were claimed more often than their failures explain, as when a dispatcher dies.
                 'reclaimed', (
                     SELECT count(*)
                     FROM outbox_claims
@@ -9249,12 +10064,12 @@ COMMENT ON FUNCTION installation_health IS
     'that have ended successfully.';
 GRANT EXECUTE ON FUNCTION installation_health TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION owed_key(job export_jobs) RETURNS text LANGUAGE sql STABLE
+CREATE OR REPLACE FUNCTION main_delivery_key(job export_jobs) RETURNS text LANGUAGE sql STABLE
 RETURN coalesce((SELECT delivery_key FROM export_jobs WHERE id = (job).member_of), (job).delivery_key);
-REVOKE ALL ON FUNCTION owed_key FROM PUBLIC;
-COMMENT ON FUNCTION owed_key IS
+REVOKE ALL ON FUNCTION main_delivery_key FROM PUBLIC;
+COMMENT ON FUNCTION main_delivery_key IS
     'Returns the delivery key under which people see a job: the key of its set for a member, and otherwise its own.';
-GRANT EXECUTE ON FUNCTION owed_key TO PUBLIC;
+GRANT EXECUTE ON FUNCTION main_delivery_key TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION files_due(tenants uuid[], wanted uuid[], since timestamptz, before timestamptz)
 RETURNS TABLE (
@@ -9269,15 +10084,15 @@ BEGIN
         FROM public.export_jobs
         WHERE wanted IS NULL AND tenant_id = ANY (tenants) AND created_at >= since AND created_at < before
         UNION ALL
-        SELECT own.*
+        SELECT at_destination.*
         FROM unnest(wanted) AS chosen (id),
              LATERAL (
                  SELECT *
                  FROM public.export_jobs
                  WHERE destination_id = chosen.id AND created_at >= since AND created_at < before
                  OFFSET 0
-             ) AS own
-        WHERE own.tenant_id = ANY (tenants)
+             ) AS at_destination
+        WHERE at_destination.tenant_id = ANY (tenants)
     ),
     -- The original job of each delivery, with its due time. The branches find the jobs that are due when they are
     -- created, those that are due at a scheduled run or a requested start, and those that are due at a deadline.
@@ -9318,9 +10133,10 @@ BEGIN
           AND one.occurrence IS NULL
     ),
     -- This is a shortcut. Most deliveries have one job and no problem, so their state follows from that job's status.
-    -- `plain_state` is null for the others, whose state is computed in full below. `has_debts` marks a batch that may
-    -- have owed rows.
-    judged AS MATERIALIZED (
+    -- `simple_state` is null for the others, whose state is computed in full below. Those are the deliveries with a
+    -- problem or with pieces, those whose import at the partner's API may have failed (`unread_results`), and those
+    -- that may owe rows: they have a batch with `has_debts`, or were canceled after a build had begun.
+    classified AS MATERIALIZED (
         SELECT original.*,
                CASE
                    WHEN NOT EXISTS (
@@ -9343,17 +10159,17 @@ BEGIN
                        WHEN 'Queued' THEN 'waiting'
                        WHEN 'Canceled' THEN 'canceled'
                    END
-               END AS plain_state
+               END AS simple_state
         FROM original
         WHERE wanted IS NULL OR original.destination_id = ANY (wanted)
     )
-    SELECT tenant_id, destination_id, due, plain_state, delivery_key, id, NULL::uuid, NULL::bigint
-    FROM judged
-    WHERE plain_state IS NOT NULL
+    SELECT tenant_id, destination_id, due, simple_state, delivery_key, id, NULL::uuid, NULL::bigint
+    FROM classified
+    WHERE simple_state IS NOT NULL
     UNION ALL
-    SELECT tenant_id, destination_id, due, now.state, delivery_key, now.job, NULL, NULL
-    FROM (SELECT * FROM judged WHERE plain_state IS NULL) AS other,
-         public.state_with_pieces(tenant_id, delivery_key) AS now
+    SELECT tenant_id, destination_id, due, computed.state, delivery_key, computed.job, NULL, NULL
+    FROM (SELECT * FROM classified WHERE simple_state IS NULL) AS other,
+         public.state_with_pieces(tenant_id, delivery_key) AS computed
     UNION ALL
     -- Expected files for which no job was created.
     SELECT missing.tenant_id, missing.destination_id, missing.due_at, coalesce(missing.closed_as, 'missing'),
@@ -9365,7 +10181,7 @@ BEGIN
       AND missing.due_at < before
       AND (wanted IS NULL OR missing.destination_id = ANY (wanted))
     UNION ALL
-    -- Scheduled runs that got no job.
+    -- Scheduled runs that got no job. One that a person has closed counts as given up ('dismissed').
     SELECT destinations.tenant_id, run.destination_id, run.period_end,
            CASE WHEN run.closed_at IS NULL THEN 'missing' ELSE 'dismissed' END, NULL, NULL, NULL, run.id
     FROM public.open_periods AS run
@@ -9388,8 +10204,9 @@ CREATE OR REPLACE FUNCTION rows_awaiting_file(destination uuid) RETURNS jsonb LA
 BEGIN
     RETURN (
         WITH waiting AS (
-            SELECT row_ledger.id AS ledger, query, batch.scope_digest, batch.kind = 'balance' AS is_found_by_balance,
+            SELECT row_ledger.id AS ledger_id, query, batch.scope_digest, batch.kind = 'balance' AS is_found_by_balance,
                    min(batch.id) AS first_batch,
+                   -- A row waits from when it was last found or became owed again, or its job was canceled.
                    min(greatest(batch.began_at, batch.returned_at, seen.began_at, seen.returned_at,
                                 (SELECT max(recorded_at) FROM cancellation_requests
                                  WHERE tenant_id = job.tenant_id AND job_id = job.id))) AS since
@@ -9415,10 +10232,11 @@ BEGIN
             'query', query, 'since', since, 'is_found_by_balance', is_found_by_balance, 'scope', selected.scope,
             'skipped_since', (
                 SELECT began_at FROM row_batches AS file
-                WHERE record_id = ledger AND scope_digest = waiting.scope_digest AND rows_taken > 0
+                WHERE record_id = ledger_id AND scope_digest = waiting.scope_digest AND rows_taken > 0
                   -- The search starts at the ledger's first batch with owed rows, because the last skipped export still
                   -- carries the rows that earlier ones owe.
-                  AND id >= least(first_batch, (SELECT min(id) FROM row_batches WHERE record_id = ledger AND has_debts))
+                  AND id >= least(first_batch,
+                                  (SELECT min(id) FROM row_batches WHERE record_id = ledger_id AND has_debts))
                   AND id > coalesce(latest.batch, 0)
                   AND CASE WHEN (SELECT skip FROM small_exports WHERE job_id = file.job_id)
                            THEN EXISTS (SELECT FROM rows_owed_by(file) WHERE NOT needs_person) END
@@ -9430,12 +10248,14 @@ BEGIN
                   AND NOT EXISTS (SELECT FROM jsonb_each_text(selected.scope) WHERE value <> job.scope ->> key)),
             'backlogs', coalesce(latest.backlogs, '{}'))), '[]')
         FROM waiting, LATERAL (
+            -- The last two delivered files of this scope. `rows_left` counts the due rows that a file did not take.
             SELECT array_agg(job_id ORDER BY id DESC) AS jobs, max(id) FILTER (WHERE rows_taken > 0) AS batch,
                    array_agg(CASE WHEN rows_taken >= max_rows THEN rows_left ELSE 0 END ORDER BY id DESC) AS backlogs
             FROM (SELECT * FROM row_batches AS file
-                  WHERE record_id = ledger AND scope_digest = waiting.scope_digest AND kind = 'file'
+                  WHERE record_id = ledger_id AND scope_digest = waiting.scope_digest AND kind = 'file'
                     AND batch_has_arrived(file) ORDER BY id DESC LIMIT 2) AS files
         ) AS latest, LATERAL (
+            -- The ledger stores only a digest of the scope, so its parameters are taken from the latest delivered job.
             SELECT coalesce(jsonb_object_agg(key, job.scope ->> key), '{}') AS scope
             FROM export_jobs AS job, destination_versions AS version, unnest(parameters) AS key
             WHERE job.id = latest.jobs[1] AND version.destination_id = destination AND in_force_since IS NOT NULL
@@ -9445,9 +10265,9 @@ END $$;
 REVOKE ALL ON FUNCTION rows_awaiting_file FROM PUBLIC;
 COMMENT ON FUNCTION rows_awaiting_file IS
     'Returns one JSON object for each query and scope with owed rows that the next file should take. It says since '
-    'when they have waited, since when small exports with those rows have been skipped, and whether a job that can '
-    'take them is queued or running. `backlogs` has the number of rows that max_rows left over in each of the last two '
-    'delivered files, newest first.';
+    'when they have waited (`since`), since when small exports with those rows have been skipped (`skipped_since`), '
+    'and whether a job that can take them is queued or running (`has_job`). `backlogs` has the number of rows that '
+    'max_rows left over in each of the last two delivered files, newest first.';
 
 CREATE OR REPLACE FUNCTION destinations_with_conditions(tenants uuid[], wanted uuid[]) RETURNS uuid[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
@@ -9473,6 +10293,7 @@ GRANT EXECUTE ON FUNCTION destinations_with_conditions
 CREATE OR REPLACE FUNCTION condition_facts(tenants uuid[], wanted uuid[]) RETURNS SETOF jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
 DECLARE
+    -- A balance needs a running worker. A host counts as running if it has reported within the last 30 seconds.
     can_balance boolean := NOT installation_in_recovery_mode()
         AND EXISTS (
             SELECT FROM hosts
@@ -9489,73 +10310,84 @@ BEGIN
         'now', statement_timestamp(),
         'is_enabled', enabled,
         'is_retired', NOT enabled AND is_retired(id),
+        -- For a disabled destination: since when its oldest queued job has been due.
         'job_due_since', (
             SELECT min(greatest(coalesce(occurrence, created_at), not_before))
             FROM export_jobs
-            WHERE NOT enabled AND destination_id = one.id AND status = 'Queued'
+            WHERE NOT enabled AND destination_id = destination.id AND status = 'Queued'
         ),
-        'expected', (SELECT definition FROM expected_files WHERE destination_id = one.id),
+        -- The times by which the destination's settings expect a file to be delivered.
+        'expected', (SELECT definition FROM expected_files WHERE destination_id = destination.id),
         'owed', CASE WHEN rules ? 'rows' THEN rows_awaiting_file(id) ELSE '[]' END,
+        -- Without a ledger, there are no owed rows to show that data is piling up. This is when the first export since
+        -- the last delivery was skipped although it was not empty.
         'skipped_since', CASE
             WHEN contract ->> 'small' = 'skip' AND NOT EXISTS (
-                SELECT FROM row_records WHERE destination_id = one.id AND retired_at IS NULL AND send <> 'all'
+                SELECT FROM row_records WHERE destination_id = destination.id AND retired_at IS NULL AND send <> 'all'
             ) THEN (
                 SELECT min(greatest(created_at, not_before))
                 FROM export_jobs AS job
-                WHERE destination_id = one.id
+                WHERE destination_id = destination.id
                   AND status = 'Rejected'
                   AND (SELECT skip AND size > 0 FROM small_exports WHERE job_id = job.id)
                   AND created_at > (
                       SELECT coalesce(max(created_at), '-infinity')
-                      FROM export_jobs WHERE destination_id = one.id AND status = 'Completed'
+                      FROM export_jobs WHERE destination_id = destination.id AND status = 'Completed'
                   )
             )
         END,
+        -- Null unless a daily balance is configured (`balance_seconds`) and a ledger has a batch. The next balance is
+        -- awaited since the last one ended. Before the first, it is awaited since the first batch or the activation of
+        -- this version, whichever is later. `rows_changed_at` is when a balance last found that a sent row had changed.
         'balance', (
             SELECT jsonb_build_object(
                 'why_incomplete', why_incomplete,
-                'rows_changed_at', rows_changed_at(one.id),
-                'can_start', can_balance AND why_rows_wait(one.id) IS NULL,
+                'rows_changed_at', rows_changed_at(destination.id),
+                'can_start', can_balance AND why_rows_wait(destination.id) IS NULL,
                 'awaited_since', coalesce(
                     ended_at,
                     greatest(
                         first.began_at,
-                        (SELECT max(in_force_since) FROM destination_versions WHERE destination_id = one.id)
+                        (SELECT max(in_force_since) FROM destination_versions WHERE destination_id = destination.id)
                     )
                 )
             )
-            FROM row_records AS known
+            FROM row_records AS ledger
             CROSS JOIN LATERAL (
-                SELECT began_at FROM row_batches WHERE record_id = known.id ORDER BY id LIMIT 1
+                SELECT began_at FROM row_batches WHERE record_id = ledger.id ORDER BY id LIMIT 1
             ) AS first
             LEFT JOIN row_balances USING (destination_id)
-            WHERE destination_id = one.id
+            WHERE destination_id = destination.id
               AND retired_at IS NULL
               AND send <> 'all'
               AND rules -> 'rows' ? 'balance_seconds'
             ORDER BY first.began_at LIMIT 1
         ),
         'query_digest', (
-            SELECT query_digest FROM destination_versions WHERE destination_id = one.id AND in_force_since IS NOT NULL
+            SELECT query_digest FROM destination_versions
+            WHERE destination_id = destination.id AND in_force_since IS NOT NULL
         ),
-        -- The keys of jobs that were lost in a restore, and have not been created again.
+        -- The keys of the newest four jobs that were lost in a restore, and have not been created again. The recovery
+        -- has put each into the audit, with its key as `target` and its destination as `owed_to`.
         'lost_jobs', ARRAY(
             SELECT target
             FROM audit AS lost
             WHERE outcome = 'LostInRestore'
-              AND detail ->> 'owed_to' = one.id::text
-              AND (SELECT true FROM deliveries WHERE tenant_id = one.tenant_id AND delivery_key = target) IS NULL
+              AND detail ->> 'owed_to' = destination.id::text
+              AND (
+                  SELECT true FROM deliveries WHERE tenant_id = destination.tenant_id AND delivery_key = target
+              ) IS NULL
               -- If the query has no parameters but the tenant and the watermark, the ledger alone selects the rows. Any
               -- later file has then taken the rows of the lost job.
               AND NOT EXISTS (
-                  SELECT FROM row_records AS known, LATERAL (
+                  SELECT FROM row_records AS ledger, LATERAL (
                       SELECT began_at FROM row_batches
-                      WHERE record_id = known.id AND kind = 'file' ORDER BY id DESC LIMIT 1
+                      WHERE record_id = ledger.id AND kind = 'file' ORDER BY id DESC LIMIT 1
                   ) AS latest
-                  WHERE destination_id = one.id AND send <> 'all' AND latest.began_at > lost.recorded_at
+                  WHERE destination_id = destination.id AND send <> 'all' AND latest.began_at > lost.recorded_at
                     AND EXISTS (
                         SELECT FROM destination_versions
-                        WHERE destination_id = one.id AND in_force_since IS NOT NULL
+                        WHERE destination_id = destination.id AND in_force_since IS NOT NULL
                           AND parameters <@ '{tenant,delivered_until}'
                     )
               )
@@ -9566,14 +10398,14 @@ BEGIN
         'unclear_answers', ARRAY(
             SELECT subject
             FROM looks, jsonb_array_elements_text(last_found -> 'not_understood') AS subject
-            WHERE destination_id = one.id AND last_found ? 'not_understood'
+            WHERE destination_id = destination.id AND last_found ? 'not_understood'
             GROUP BY subject
             HAVING max(coalesce(ended_at, 'infinity')) <= statement_timestamp() - interval '7 days'
             ORDER BY max(ended_at) DESC, subject LIMIT 4
         ),
         'unanswered', CASE WHEN rules ? 'answers' THEN long_unanswered_files(id) ELSE '{}' END
     )
-    FROM destinations_among(tenants, wanted) AS one
+    FROM destinations_among(tenants, wanted) AS destination
     ORDER BY name, id;
 END $$;
 REVOKE ALL ON FUNCTION condition_facts FROM PUBLIC;
@@ -9588,7 +10420,7 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 DECLARE
     -- Protection (encryption, signing or approval) can be missing only where a host serves a version other than the
     -- active one, or has refused a version. The other destinations need not be checked.
-    disputed uuid[] := ARRAY(
+    to_check uuid[] := ARRAY(
         SELECT destination_id
         FROM served_versions JOIN destination_versions USING (destination_id, digest)
         WHERE destination_id = ANY (wanted) AND in_force_since IS NULL
@@ -9597,11 +10429,11 @@ DECLARE
     );
 BEGIN
     RETURN QUERY
-    SELECT one,
-           EXISTS (SELECT FROM row_records WHERE destination_id = one) AND why_rows_wait(one) IS NOT NULL,
-           CASE WHEN one = ANY (disputed) THEN missing_protection(one) ELSE '{}' END,
-           (SELECT fault FROM query_errors() WHERE destination_id = one AND is_certain LIMIT 1)
-    FROM unnest(wanted) AS one;
+    SELECT one_id,
+           EXISTS (SELECT FROM row_records WHERE destination_id = one_id) AND why_rows_wait(one_id) IS NOT NULL,
+           CASE WHEN one_id = ANY (to_check) THEN missing_protection(one_id) ELSE '{}' END,
+           (SELECT fault FROM query_errors() WHERE destination_id = one_id AND is_certain LIMIT 1)
+    FROM unnest(wanted) AS one_id;
 END $$;
 REVOKE ALL ON FUNCTION obstacles_at FROM PUBLIC;
 COMMENT ON FUNCTION obstacles_at IS
@@ -9619,33 +10451,40 @@ BEGIN
                 'now', clock_timestamp(),
                 -- The latest time for sending does not apply to a replacement that a person has created.
                 'not_after', CASE
-                    WHEN job.replaces_job_id IS NULL OR job.standing_order_id IS NOT NULL THEN key.not_after
+                    WHEN job.replaces_job_id IS NULL OR job.standing_order_id IS NOT NULL THEN delivery.not_after
                 END,
-                'deadline', key.deadline,
-                'deadline_missed', key.deadline_missed,
+                'deadline', delivery.deadline,
+                'deadline_missed', delivery.deadline_missed,
+                -- The partner's server has asked for a pause, with Retry-After.
                 'is_asked_to_wait', destination.asked_wait_until > clock_timestamp(),
                 'rows', job.row_count,
                 'piece_of', job.piece_of,
-                'pieces', CASE WHEN key.last_piece IS NOT NULL THEN public.describe_pieces(job) END,
-                'upload', public.describe_upload(key.upload_id),
+                -- `last_piece` is set for a run, and `upload_id` for a delivery of a finished file that was uploaded.
+                'pieces', CASE WHEN delivery.last_piece IS NOT NULL THEN public.describe_pieces(job) END,
+                'upload', public.describe_upload(delivery.upload_id),
                 -- The rules for kept files and approvals. Those of a destination from which the job was moved
                 -- (`carried_rules`) still apply.
                 'keeping', coalesce(
-                    (destination.rules -> 'keeping') || key.carried_rules, destination.rules -> 'keeping',
-                    key.carried_rules
+                    (destination.rules -> 'keeping') || delivery.carried_rules, destination.rules -> 'keeping',
+                    delivery.carried_rules
                 ),
+                -- The facts about the ledger, which a query with a row key has.
                 'keyed', public.row_conditions(job, destination.rules),
+                -- Set if the export was empty or unusually small. An edit of the job voids that, by raising its
+                -- version.
                 'small', (
                     SELECT to_jsonb(small)
                     FROM public.small_exports AS small
                     WHERE job_id = job.id AND version = job.version
                 ),
                 'serial', turn.serial,
+                -- The last serial number that the destination has used.
                 'last_serial', CASE WHEN job.status = 'Completed' AND turn.serial IS NOT NULL
                     THEN (public.next_serial(destination.id, turn.day)).previous END,
                 'released_by', turn.released_by,
                 'order', CASE
                     WHEN destination.rules ? 'in_order' THEN jsonb_build_object(
+                        -- After a restore, a person must confirm the last serial number.
                         'serial_held', public.serial_needs_confirmation(destination.id),
                         -- True if this delivery has ended undelivered at the head of the order, and blocks the later
                         -- ones.
@@ -9653,11 +10492,12 @@ BEGIN
                             SELECT FROM public.export_jobs
                             WHERE id = public.job_blocking_order(destination.id)
                               AND delivery_key = CASE job.status
-                                  WHEN 'Failed' THEN public.owed_key(job)
+                                  WHEN 'Failed' THEN public.main_delivery_key(job)
                                   ELSE job.delivery_key
                               END
                               AND status NOT IN ('Queued', 'Running', 'Delivering')
                         ),
+                        -- The job for which this one waits in the delivery order.
                         'ahead', (
                             SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'status', status)
                             FROM public.export_jobs
@@ -9674,10 +10514,10 @@ BEGIN
                 END
             ) || public.kept_file_conditions(job)
         ) || public.name_wait_conditions(job)
-        FROM public.deliveries AS key
+        FROM public.deliveries AS delivery
         JOIN public.destinations AS destination ON destination.id = job.destination_id
-        LEFT JOIN public.turns AS turn ON turn.original_job_id = coalesce(job.member_of, key.original_job_id)
-        WHERE key.tenant_id = job.tenant_id AND key.delivery_key = job.delivery_key
+        LEFT JOIN public.turns AS turn ON turn.original_job_id = coalesce(job.member_of, delivery.original_job_id)
+        WHERE delivery.tenant_id = job.tenant_id AND delivery.delivery_key = job.delivery_key
     );
 END $$;
 REVOKE ALL ON FUNCTION job_conditions FROM PUBLIC;
@@ -9695,17 +10535,20 @@ BEGIN
             SELECT to_jsonb(one) FROM exhausted_rates(job.destination_id) AS one ORDER BY has_room_at DESC LIMIT 1
         ),
         'sessions', exhausted_sessions(job.destination_id, NULL),
+        -- A scheduled job must be built with the queries for which it was created. If the active version has others,
+        -- this says whether a running host still has the job's own. Otherwise it is null.
         'own_query_is_served', (
             SELECT EXISTS (
                 SELECT FROM served_versions AS served
                 JOIN destination_versions AS version USING (destination_id, digest)
                 WHERE destination_id = job.destination_id
-                  AND version.query_digest = bound.query_digest
+                  AND version.query_digest = scheduled.query_digest
                   AND is_still_served(served)
             )
-            FROM scheduled_jobs AS bound
-            WHERE job_id = job.id AND awaits_query_approval(bound)
+            FROM scheduled_jobs AS scheduled
+            WHERE job_id = job.id AND awaits_query_approval(scheduled)
         ),
+        -- True if hosts serve the destination, but none of them has its active version.
         'has_only_other_bundles', (
             SELECT coalesce(bool_and(in_force_since IS NULL), false)
             FROM served_versions AS served
@@ -9722,26 +10565,29 @@ COMMENT ON FUNCTION claim_obstacles IS
 GRANT EXECUTE ON FUNCTION claim_obstacles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION kept_file_conditions(own export_jobs) RETURNS jsonb
+CREATE OR REPLACE FUNCTION kept_file_conditions(this_job export_jobs) RETURNS jsonb
 LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
-    kept jsonb := public.describe_kept_file(own.id);
+    kept jsonb := public.describe_kept_file(this_job.id);
     of_set uuid;
 BEGIN
-    IF kept IS NULL AND own.replaces_job_id IS NULL AND own.status IN ('Queued', 'Running') THEN
+    -- This is a shortcut for the usual case, an original job that is waiting or building and has no kept file.
+    IF kept IS NULL AND this_job.replaces_job_id IS NULL AND this_job.status IN ('Queued', 'Running') THEN
         RETURN '{}';
     END IF;
-    of_set := public.set_of(own);
+    of_set := public.set_of(this_job);
     RETURN jsonb_build_object(
         'kept', kept,
+        -- Whether an approver has refused a file of this delivery, and whether it can or must be built again.
         'unapproved_file', CASE
-            WHEN own.replaces_job_id IS NOT NULL OR own.status NOT IN ('Queued', 'Running', 'Completed')
-                THEN public.describe_unapproved_file(own)
+            WHEN this_job.replaces_job_id IS NOT NULL OR this_job.status NOT IN ('Queued', 'Running', 'Completed')
+                THEN public.describe_unapproved_file(this_job)
         END,
-        'reference', public.reference_of(own),
-        'checksum_to_approve', encode(public.checksum_to_approve(own), 'hex'),
-        'replacement_has_file', own.status NOT IN ('Queued', 'Running')
-            AND EXISTS (SELECT FROM public.file_for_replacement(own.tenant_id, own.delivery_key)),
+        'reference', public.reference_of(this_job),
+        'checksum_to_approve', encode(public.checksum_to_approve(this_job), 'hex'),
+        -- True if a replacement would send a kept file instead of building a new one.
+        'replacement_has_file', this_job.status NOT IN ('Queued', 'Running')
+            AND EXISTS (SELECT FROM public.file_for_replacement(this_job.tenant_id, this_job.delivery_key)),
         'resends', (
             SELECT jsonb_build_object(
                 'job', id,
@@ -9749,12 +10595,14 @@ BEGIN
                 'reason', (
                     SELECT resend_reason
                     FROM public.deliveries
-                    WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+                    WHERE tenant_id = this_job.tenant_id AND delivery_key = this_job.delivery_key
                 )
             )
             FROM public.export_jobs
-            WHERE id = own.resends
+            WHERE id = this_job.resends
         ),
+        -- The resends of this job's file, each shown by the job of its last file. For a job that is itself a resend,
+        -- these are the resends that supersede it.
         'resent_by', ARRAY(
             SELECT jsonb_build_object(
                 'job', (job).id,
@@ -9763,20 +10611,22 @@ BEGIN
                 'by', resend.created_by
             )
             FROM public.export_jobs AS resend,
-                 LATERAL (SELECT job FROM public.jobs_of_set(resend.id) ORDER BY place DESC LIMIT 1) AS now
-            WHERE resend.resends = coalesce(own.resends, own.replaces_job_id, own.id)
+                 LATERAL (SELECT job FROM public.jobs_of_set(resend.id) ORDER BY place DESC LIMIT 1) AS last_file
+            WHERE resend.resends = coalesce(this_job.resends, this_job.replaces_job_id, this_job.id)
               AND resend.replaces_job_id IS NULL
-              AND (own.resends IS NULL OR public.supersedes_resend(resend, own))
+              AND (this_job.resends IS NULL OR public.supersedes_resend(resend, this_job))
             ORDER BY resend.created_at
         ),
         'set', CASE
             WHEN of_set IS NOT NULL THEN (
                 SELECT jsonb_build_object(
                     'job', of_set,
-                    'place', coalesce(max(place) FILTER (WHERE (job).delivery_key = own.delivery_key), 0),
+                    -- The position of this job's file in the order in which the set is sent.
+                    'place', coalesce(max(place) FILTER (WHERE (job).delivery_key = this_job.delivery_key), 0),
+                    -- A file of the set has reached the partner, or may have.
                     'has_begun', public.set_has_begun(of_set),
                     'given_up_by', public.set_given_up_by(of_set),
-                    'is_retired', public.is_retired(own.destination_id),
+                    'is_retired', public.is_retired(this_job.destination_id),
                     'files', jsonb_agg(
                         jsonb_build_object(
                             'job', (job).id,
@@ -9801,23 +10651,23 @@ COMMENT ON FUNCTION kept_file_conditions IS
     'Returns the part of job_conditions that describes a job''s kept file, its resends and its set.';
 GRANT EXECUTE ON FUNCTION kept_file_conditions TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION journal_row_parts(named uuid) RETURNS TABLE (part text, batch bigint, chunk integer)
+CREATE OR REPLACE FUNCTION journal_row_parts(of_job uuid) RETURNS TABLE (part text, batch bigint, chunk integer)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN QUERY
-    SELECT format('rows %s %s', own.id, number), own.id, number
+    SELECT format('rows %s %s', file_batch.id, chunk_number), file_batch.id, chunk_number
     FROM export_jobs AS job, rows_in_file_of(job) AS in_file,
-         LATERAL (SELECT * FROM row_batches WHERE id = in_file.batch_id OFFSET 0) AS own,
+         LATERAL (SELECT * FROM row_batches WHERE id = in_file.batch_id OFFSET 0) AS file_batch,
          generate_series(
-             lower(in_file.positions) >> 14, (least(upper(in_file.positions), own.rows_read) - 1) >> 14
-         ) AS number
+             lower(in_file.positions) >> 14, (least(upper(in_file.positions), file_batch.rows_read) - 1) >> 14
+         ) AS chunk_number
     -- A resend has no rows of its own, because the ledger has them under the first delivery.
-    WHERE job.id = named AND job.resends IS NULL AND own.rows_taken > 0;
+    WHERE job.id = of_job AND job.resends IS NULL AND file_batch.rows_taken > 0;
 END $$;
 REVOKE ALL ON FUNCTION journal_row_parts FROM PUBLIC;
 COMMENT ON FUNCTION journal_row_parts IS
-    'Divides the rows in the file of the job "named" into parts of at most 16,384. Returns the name that each part has '
-    'in the journal, with its batch and chunk number.';
+    'Divides the rows in the file of a job into parts of at most 16,384. Returns the name that each part has in the '
+    'journal, with its batch and chunk number.';
 GRANT EXECUTE ON FUNCTION journal_row_parts TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION packed_rows(batch bigint, chunk integer, positions int4multirange) RETURNS text
@@ -9837,11 +10687,11 @@ COMMENT ON FUNCTION packed_rows IS
     'Returns, in Base64, the entries of a batch that are in this chunk and at these positions. A row takes 28 bytes: '
     'the digest of its key, the digest of its values, and its position.';
 
-CREATE OR REPLACE FUNCTION journal_rows(named uuid, batch bigint, chunk integer) RETURNS text
+CREATE OR REPLACE FUNCTION journal_rows(of_job uuid, batch bigint, chunk integer) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     in_file int4multirange := (
-        SELECT positions FROM export_jobs AS job, rows_in_file_of(job) WHERE id = named AND batch_id = batch
+        SELECT positions FROM export_jobs AS job, rows_in_file_of(job) WHERE id = of_job AND batch_id = batch
     );
 BEGIN
     RETURN format(
@@ -9866,8 +10716,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION journal_rows FROM PUBLIC;
 COMMENT ON FUNCTION journal_rows IS
-    'Returns one part from journal_row_parts as JSON, with its packed rows, amounts and labels. A label takes 32 '
-    'bytes.';
+    'Returns one part from journal_row_parts as JSON. rows is from packed_rows, and amounts is a list of [position, '
+    'amount, currency]. labels, if there are any, is Base64 with 32 bytes for each: the digest of the label, the first '
+    'eight bytes of the file''s SHA-256, the row''s position, and the number of the file within an archive.';
 GRANT EXECUTE ON FUNCTION journal_rows TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION journaled_rows(content jsonb) RETURNS TABLE (key uuid, digest bigint, place integer)
@@ -9876,6 +10727,7 @@ DECLARE
     packed bytea := decode(content ->> 'rows', 'base64');
 BEGIN
     RETURN QUERY
+    -- The layout is that of `packed_rows`. A cast from 'x' and hexadecimal digits to `bit` reads bytes as an integer.
     SELECT encode(substr(packed, start, 16), 'hex')::uuid,
            ('x' || encode(substr(packed, start + 16, 8), 'hex'))::bit(64)::bigint,
            ('x' || encode(substr(packed, start + 24, 4), 'hex'))::bit(32)::integer
@@ -9889,11 +10741,11 @@ CREATE OR REPLACE FUNCTION journal_job(job export_jobs) RETURNS jsonb LANGUAGE p
 DECLARE
     delivery deliveries;
     kept kept_files;
-    written jsonb;
+    job_json jsonb;
 BEGIN
     SELECT * INTO delivery FROM deliveries WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key;
     SELECT * INTO kept FROM kept_files WHERE job_id = job.id;
-    written := jsonb_build_object(
+    job_json := jsonb_build_object(
         'job', job,
         'delivery', delivery,
         'events', ARRAY(
@@ -9902,15 +10754,19 @@ BEGIN
             WHERE job_id = job.id AND attempt_id = job.attempt_id
             ORDER BY id
         ),
+        -- These are the API requests that created the job, so that a client who repeats one gets the same job. The
+        -- column `answer` is the stored response.
         'requests', ARRAY(
             SELECT one
             FROM idempotency_keys AS one
             WHERE answer ->> 'job' = job.id::text
               AND operation IN ('create', 'job.resend', 'action.resend', 'destination.run_now')
         ),
+        -- The final name that the job has reserved on the partner's server.
         'name', (SELECT one FROM final_name_uses AS one WHERE job_id = job.id),
         -- `turns` has the delivery's position in the delivery order, and its serial number.
         'turn', (SELECT one FROM turns AS one WHERE original_job_id = job.id),
+        -- The digest of the builder's input, with which the setting `same_content` detects a repeated file.
         'content', (SELECT one FROM content_digests AS one WHERE job_id = job.id),
         'reference', (
             SELECT reference
@@ -9919,17 +10775,19 @@ BEGIN
         )
     );
     IF job.status <> 'Delivering' THEN
-        written := written || jsonb_build_object(
+        job_json := job_json || jsonb_build_object(
             'cancellations', ARRAY(
                 SELECT one FROM cancellation_requests AS one WHERE tenant_id = job.tenant_id AND job_id = job.id
             )
         );
     END IF;
+    -- `occurrence` is the time of the schedule's run that created the job. A replacement may belong to a schedule too.
+    -- `chain` identifies the schedule across renames, and `restore_period` reads these keys.
     IF job.occurrence IS NOT NULL OR job.replaces_job_id IS NOT NULL THEN
-        written := written || coalesce(
+        job_json := job_json || coalesce(
             (
                 SELECT jsonb_build_object(
-                    'scheduled', bound,
+                    'scheduled', scheduled,
                     'schedule', (
                         SELECT jsonb_build_object(
                             'name', name,
@@ -9938,17 +10796,19 @@ BEGIN
                             'definition', sha256(convert_to(definition::text, 'UTF8'))
                         )
                         FROM schedules
-                        WHERE chain = bound.chain
+                        WHERE chain = scheduled.chain
                     )
                 )
-                FROM scheduled_jobs AS bound
+                FROM scheduled_jobs AS scheduled
                 WHERE job_id = job.id
             ),
             '{}'
         );
     END IF;
+    -- `uploads` describes stored files: the one that a client uploaded, the kept file, its unencrypted copy, and the
+    -- first rows for an approver. `member_sizes` has the number of rows in each file of a set.
     IF coalesce(kept.upload_id, delivery.upload_id) IS NOT NULL THEN
-        written := written || jsonb_build_object(
+        job_json := job_json || jsonb_build_object(
             'kept', kept,
             'sizes', (SELECT sizes FROM member_sizes WHERE job_id = job.id),
             'uploads', ARRAY(
@@ -9958,7 +10818,7 @@ BEGIN
             )
         );
     END IF;
-    RETURN written;
+    RETURN job_json;
 END $$;
 REVOKE ALL ON FUNCTION journal_job FROM PUBLIC;
 COMMENT ON FUNCTION journal_job IS
@@ -9969,30 +10829,33 @@ CREATE OR REPLACE FUNCTION journal_batches(job export_jobs) RETURNS jsonb[] LANG
 BEGIN
     RETURN ARRAY(
         SELECT jsonb_build_object(
-            'batch', own,
-            'record', (SELECT one FROM row_records AS one WHERE id = own.record_id),
-            'last_skip', (SELECT max(built_at) FROM row_batches WHERE record_id = own.record_id AND kind = 'skip'),
-            'parts', ARRAY(SELECT part FROM journal_row_parts(job.id) WHERE batch = own.id),
-            'files', ARRAY(SELECT one FROM row_files AS one WHERE batch_id = own.id),
+            'batch', file_batch,
+            'record', (SELECT one FROM row_records AS one WHERE id = file_batch.record_id),
+            'last_skip', (
+                SELECT max(built_at) FROM row_batches WHERE record_id = file_batch.record_id AND kind = 'skip'
+            ),
+            'parts', ARRAY(SELECT part FROM journal_row_parts(job.id) WHERE batch = file_batch.id),
+            'files', ARRAY(SELECT one FROM row_files AS one WHERE batch_id = file_batch.id),
             -- These are the rows that the batch left owed, which a query for a later period would not find again. The
             -- list can be limited, because some of them are enough to keep the delivery from looking complete.
             'debts', ARRAY(
                 SELECT jsonb_build_array(key, digest, why)
                 FROM row_debts
-                WHERE own.has_debts AND batch_id = own.id
+                WHERE file_batch.has_debts AND batch_id = file_batch.id
                 LIMIT 16384
             )
         )
         FROM rows_in_file_of(job) AS in_file,
-             LATERAL (SELECT * FROM row_batches WHERE id = in_file.batch_id OFFSET 0) AS own
+             LATERAL (SELECT * FROM row_batches WHERE id = in_file.batch_id OFFSET 0) AS file_batch
     );
 END $$;
 REVOKE ALL ON FUNCTION journal_batches FROM PUBLIC;
 COMMENT ON FUNCTION journal_batches IS
-    'Returns, as JSON, each batch that has rows in a job''s file, with its ledger and the names of its parts. '
-    'restore_batch reads them.';
+    'Returns, as JSON, each batch that has rows in a job''s file. record is its ledger, last_skip the time of that '
+    'ledger''s latest skip or write-off, and parts the names from journal_row_parts. files says which rows are in '
+    'which kept file. debts lists owed rows as [key, digest of the values, reason]. restore_batch reads them.';
 
-CREATE OR REPLACE FUNCTION earlier_delivery(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_sort = off AS $$
+CREATE OR REPLACE FUNCTION earlier_delivery(this_job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_sort = off AS $$
 BEGIN
     RETURN (
         SELECT jsonb_build_object(
@@ -10002,9 +10865,10 @@ BEGIN
             'by', claimed_by
         )
         FROM (
+            -- Only ten jobs are examined, which bounds the work that is added to every publish.
             SELECT *
             FROM export_jobs
-            WHERE destination_id = own.destination_id AND created_at < own.created_at
+            WHERE destination_id = this_job.destination_id AND created_at < this_job.created_at
             ORDER BY created_at DESC LIMIT 10
         ) AS recent
         WHERE status = 'Completed' AND publish_intended_at IS NOT NULL
@@ -10014,101 +10878,112 @@ END $$;
 REVOKE ALL ON FUNCTION earlier_delivery FROM PUBLIC;
 COMMENT ON FUNCTION earlier_delivery IS
     'Identifies a recent earlier delivery to the same destination, which is stored in the job''s journal entry. If a '
-    'restore loses that delivery and no journal has it, the recovery knows that a journal is missing.';
+    'restore loses that delivery and no journal has it, the recovery knows that a journal is missing. The keys are its '
+    'attempt, the time of its publish fence (at), its delivery key, and the worker (by). Null if none of the ten '
+    'previous jobs was delivered.';
 
-CREATE OR REPLACE FUNCTION journal_entry(named uuid, fence jsonb) RETURNS text
+CREATE OR REPLACE FUNCTION journal_entry(of_job uuid, fence jsonb) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
 SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
-    own export_jobs;
+    this_job export_jobs;
     keys text[];
     relatives jsonb[] := '{}';
     batches jsonb[] := '{}';
 BEGIN
-    SELECT * INTO own FROM export_jobs WHERE id = named;
+    SELECT * INTO this_job FROM export_jobs WHERE id = of_job;
     -- The entry also copies the related jobs: the others with this delivery key, and those of its set or run.
-    IF coalesce(own.replaces_job_id, own.member_of, own.piece_of) IS NOT NULL THEN
+    IF coalesce(this_job.replaces_job_id, this_job.member_of, this_job.piece_of) IS NOT NULL THEN
         keys := ARRAY(
-            SELECT delivery_key FROM export_jobs WHERE id IN (named, own.member_of, own.piece_of)
+            SELECT delivery_key FROM export_jobs WHERE id IN (of_job, this_job.member_of, this_job.piece_of)
             UNION
             -- The entry for the first file of a set includes all members, so that a recovery knows which files must
             -- follow.
             SELECT delivery_key
             FROM export_jobs
-            WHERE member_of = own.member_of
+            WHERE member_of = this_job.member_of
               AND (
                   SELECT position_in_set = 1
                   FROM deliveries
-                  WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key
+                  WHERE tenant_id = this_job.tenant_id AND delivery_key = this_job.delivery_key
               )
         );
+        -- The job of the set or run comes first, and an original comes before its replacements. They are restored in
+        -- this order.
         relatives := ARRAY(
             SELECT journal_job(job)
-            FROM jobs_with_keys(own.tenant_id, keys) AS job
-            WHERE id <> named
+            FROM jobs_with_keys(this_job.tenant_id, keys) AS job
+            WHERE id <> of_job
             ORDER BY coalesce(member_of, piece_of) NULLS FIRST, created_at
         );
     END IF;
-    IF own.resends IS NULL AND EXISTS (SELECT FROM row_records WHERE destination_id = own.destination_id) THEN
-        batches := journal_batches(own);
+    IF this_job.resends IS NULL AND EXISTS (SELECT FROM row_records WHERE destination_id = this_job.destination_id) THEN
+        batches := journal_batches(this_job);
     END IF;
     RETURN jsonb_build_object(
-        'own', journal_job(own), 'fence', fence, 'relatives', relatives, 'batches', batches,
-        'earlier', earlier_delivery(own))::text;
+        'own', journal_job(this_job), 'fence', fence, 'relatives', relatives, 'batches', batches,
+        'earlier', earlier_delivery(this_job))::text;
 END $$;
 REVOKE ALL ON FUNCTION journal_entry FROM PUBLIC;
 COMMENT ON FUNCTION journal_entry IS
-    'Returns the entry that a worker writes to its journal at the publish fence of the job "named". fence is the '
-    'detail of the PublishIntended event.';
+    'Returns the entry that a worker writes to its journal at a job''s publish fence. own is the job and relatives the '
+    'related jobs, each from journal_job. batches is from journal_batches, and earlier from earlier_delivery. fence is '
+    'the detail of the PublishIntended event.';
 GRANT EXECUTE ON FUNCTION journal_entry TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION last_acceptance() RETURNS timestamptz LANGUAGE sql STABLE
     RETURN (SELECT coalesce(max(recorded_at), '-infinity') FROM accepted_losses WHERE job_id IS NULL);
 REVOKE ALL ON FUNCTION last_acceptance FROM PUBLIC;
 COMMENT ON FUNCTION last_acceptance IS
-    'Returns when a person last accepted a loss for all jobs, or -infinity. A recovery ignores whatever was lost '
-    'before this time.';
+    'Returns when a loss was last accepted for all jobs, by a person or by a recovery from journals, or -infinity. A '
+    'recovery ignores whatever was lost before this time.';
 GRANT EXECUTE ON FUNCTION last_acceptance TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION register_journal(journal uuid, its_place text, its_end text) RETURNS text
+CREATE OR REPLACE FUNCTION register_journal(journal uuid, journal_location text, journal_end text) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
+    -- Hosts call this repeatedly, so the row is written at most every ten seconds. A new journal copies only the audit
+    -- entries that are made from now on.
     IF NOT EXISTS (SELECT FROM journals WHERE id = journal AND seen_at > clock_timestamp() - interval '10 seconds') THEN
         INSERT INTO journals (id, place, seen_at, audit_copied_to)
-        SELECT journal, its_place, clock_timestamp(), coalesce(max(id), 0)
+        SELECT journal, journal_location, clock_timestamp(), coalesce(max(id), 0)
         FROM audit
         ON CONFLICT (id) DO UPDATE
         SET seen_at = excluded.seen_at;
     END IF;
     IF installation_in_recovery_mode() THEN
         RETURN (SELECT here::text FROM journals, database_history() AS here
-                WHERE id = journal AND (handed_in_under, handed_in_up_to) IS DISTINCT FROM (here::text, its_end));
+                WHERE id = journal AND (handed_in_under, handed_in_up_to) IS DISTINCT FROM (here::text, journal_end));
     END IF;
+    -- Imported lines are kept for 30 days, because what people enter after a restore is checked against them.
     DELETE FROM journal_lines WHERE handed_in_at < clock_timestamp() - interval '30 days';
     PERFORM resume_answered_ledgers();
     RETURN NULL;
 END $$;
 REVOKE ALL ON FUNCTION register_journal FROM PUBLIC;
 COMMENT ON FUNCTION register_journal IS
-    'Records that a journal exists and its host is running. its_place is the machine and data directory, and its_end '
-    'is a text that changes with every new line. If the journal must be imported, returns the present database_history '
-    'as text, for finish_journal_import, and otherwise null. Outside recovery mode, it also removes old imported lines '
-    'and calls resume_answered_ledgers.';
+    'Records that a journal exists and its host is running. journal_location is the machine and data directory, and '
+    'journal_end is a text that changes with every new line. If the journal must be imported, returns the present '
+    'database_history as text, for finish_journal_import, and otherwise null. Outside recovery mode, it also removes '
+    'old imported lines and calls resume_answered_ledgers.';
 GRANT EXECUTE ON FUNCTION register_journal TO waybill_corrector, waybill_worker;
 
-CREATE OR REPLACE FUNCTION lost_attempts(jobs uuid[], attempts uuid[], fences timestamptz[]) RETURNS uuid[]
+CREATE OR REPLACE FUNCTION lost_attempts(jobs uuid[], attempts uuid[], line_times timestamptz[]) RETURNS uuid[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT ARRAY(
         SELECT attempt
-        FROM unnest(jobs, attempts, fences) AS one (job, attempt, fenced)
-        WHERE fenced > (SELECT last_acceptance())
-          -- A request is not lost if the audit has its entry. In place of an attempt, its line has a `request_line_id`,
-          -- whose first eight bytes are the id of that entry.
+        FROM unnest(jobs, attempts, line_times) AS one (job, attempt, line_time)
+        WHERE line_time > (SELECT last_acceptance())
+          -- A `request` line is not lost if the audit log still has its entry. In place of an attempt, such a line has
+          -- a `request_line_id`, whose first eight bytes are the id of that entry. `OFFSET 0` keeps this a lookup for
+          -- each line, where the planner might otherwise scan the audit log.
           AND NOT EXISTS (
               SELECT FROM audit
-              WHERE id = ('x' || encode(uuid_send(attempt), 'hex'))::bit(64)::bigint AND recorded_at = fenced
+              WHERE id = ('x' || encode(uuid_send(attempt), 'hex'))::bit(64)::bigint AND recorded_at = line_time
               OFFSET 0
           )
+          -- A publish is imported if the database lacks its fence or its outcome. Once one line of an attempt has been
+          -- imported, its other lines are imported too.
           AND (
               EXISTS (SELECT FROM journal_lines WHERE attempt_id = attempt)
               OR (
@@ -10149,18 +11024,19 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION import_journal_lines FROM PUBLIC;
 COMMENT ON FUNCTION import_journal_lines IS
-    'Stores lines of a journal, each a JSON text, in journal_lines. A witness line goes to check_witnessed_fence '
-    'instead. Does nothing outside recovery mode.';
+    'Stores lines of a journal, each a JSON text, in journal_lines. A witness line is not stored: '
+    'check_witnessed_fence records its publish fence as lost if the database lacks it. Does nothing outside recovery '
+    'mode.';
 GRANT EXECUTE ON FUNCTION import_journal_lines TO waybill_corrector, waybill_worker;
 
-CREATE OR REPLACE FUNCTION finish_journal_import(journal uuid, history text, its_end text, gap boolean) RETURNS void
+CREATE OR REPLACE FUNCTION finish_journal_import(journal uuid, history text, journal_end text, gap boolean) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    UPDATE journals SET handed_in_under = history, handed_in_up_to = its_end, has_gap = gap WHERE id = journal
+    UPDATE journals SET handed_in_under = history, handed_in_up_to = journal_end, has_gap = gap WHERE id = journal
 $$;
 REVOKE ALL ON FUNCTION finish_journal_import FROM PUBLIC;
 COMMENT ON FUNCTION finish_journal_import IS
-    'Records that a journal was imported up to its_end, in the history that register_journal returned. gap means that '
-    'the journal lacks a part that may be newer than the backup.';
+    'Records that a journal was imported up to journal_end, in the history that register_journal returned. gap means '
+    'that the journal lacks lines that may be newer than the backup.';
 GRANT EXECUTE ON FUNCTION finish_journal_import TO waybill_corrector, waybill_worker;
 
 CREATE OR REPLACE FUNCTION journaled_deliveries() RETURNS TABLE (
@@ -10168,21 +11044,23 @@ CREATE OR REPLACE FUNCTION journaled_deliveries() RETURNS TABLE (
     lacks_rows boolean, serial bigint
 )
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    SELECT line.attempt_id, (first #>> '{job,tenant_id}')::uuid, (first #>> '{job,destination_id}')::uuid,
+    SELECT line.attempt_id, (first_job #>> '{job,tenant_id}')::uuid, (first_job #>> '{job,destination_id}')::uuid,
            content #>> '{own,job,delivery_key}', content #>> '{own,job,expected_file_name}',
            EXISTS (
                SELECT FROM journal_lines
                WHERE attempt_id = line.attempt_id AND part = 'outcome' AND content ->> 'status' = 'Completed'
            ),
            line.is_returned, line.lacks_rows,
-           -- The serial number is stored with the first job of a delivery, which may be one of the relatives. A piece
-           -- has its own number, because its run has none.
+           -- `turn.serial` is the file's serial number. It is stored with the first job of a delivery, which may be
+           -- among the `relatives`: the other jobs with this delivery key, and those of its set or run. A piece has its
+           -- own number, because the job that was divided into pieces has none.
            coalesce(
                jsonb_path_query_first(content, '$.relatives[*].turn.serial') #>> '{}', content #>> '{own,turn,serial}'
            )::bigint
-    FROM journal_lines AS line, coalesce(content #> '{relatives,0}', content -> 'own') AS first
-    -- A person enters last numbers and confirms ledgers after accepting the loss, and these lines are still needed
-    -- then. So only acceptances in another history limit the result, and not `last_acceptance`.
+    FROM journal_lines AS line, coalesce(content #> '{relatives,0}', content -> 'own') AS first_job
+    -- After accepting the loss, a person enters each destination's last serial number and confirms its ledgers, and
+    -- these lines are still needed to check that. So only an acceptance in another history, which belongs to an earlier
+    -- restore, limits the result, and not `last_acceptance`.
     WHERE part = 'publish'
       AND fenced_at > coalesce(
           (
@@ -10199,24 +11077,29 @@ $$;
 REVOKE ALL ON FUNCTION journaled_deliveries FROM PUBLIC;
 COMMENT ON FUNCTION journaled_deliveries IS
     'Returns the publishes that the latest restore has lost, according to the imported journals. What people enter '
-    'after a restore is checked against them. is_returned means that the delivery has been restored, and lacks_rows '
-    'that its ledger is still incomplete.';
+    'after a restore is checked against them. key is the delivery key, file the final name, and has_arrived means that '
+    'the journal has the outcome Completed. is_returned means that the delivery has been restored, and lacks_rows that '
+    'its ledger is still incomplete.';
 GRANT EXECUTE ON FUNCTION journaled_deliveries TO waybill_corrector;
 
 CREATE OR REPLACE FUNCTION answers_about_lost_files(destination uuid) RETURNS SETOF text LANGUAGE sql STABLE AS $$
     SELECT name FROM answers
     WHERE destination_id = destination AND needs_person AND read_at > last_acceptance()
+      -- An answer has a row in `answer_parts` for each file that it is about. `why_untied` says why that row is matched
+      -- to no delivery, and `fits_none` means that no delivery has the identifiers that it quotes.
       AND EXISTS (SELECT FROM answer_parts WHERE answer_id = answers.id AND why_untied = 'fits_none')
 $$;
 REVOKE ALL ON FUNCTION answers_about_lost_files FROM PUBLIC;
 COMMENT ON FUNCTION answers_about_lost_files IS
-    'Returns the names of the answers that were read since the latest restore, match no delivery and still need '
-    'attention. Each may be about a file that was lost in the restore.';
+    'Returns the names of the answers that were read since last_acceptance, match no delivery and still need '
+    'attention. Each may be about a file that was lost in the restore. Answers are not fetched in recovery mode, so it '
+    'is meant for use after the loss has been accepted.';
 
 CREATE OR REPLACE FUNCTION unrecorded_deliveries(destination uuid) RETURNS jsonb[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT ARRAY(
         SELECT DISTINCT shown_as
+        -- `row_records` has the ledgers, and `row_batches` their batches.
         FROM row_records AS ledger,
              LATERAL (
                  SELECT EXISTS (
@@ -10225,8 +11108,11 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                        AND kind = 'skip'
                        AND built_at > (SELECT max(recorded_at) FROM accepted_losses)
                  )
-             ) AS since (has_skipped),
+             ) AS after_acceptance (has_skipped),
              LATERAL (
+                 -- `delivery_forgotten` marks a job that was recorded as delivered although the database lacks its
+                 -- publish. `restored_after` is the ledger's last batch when it was confirmed after an earlier restore,
+                 -- so older jobs have been dealt with.
                  SELECT to_jsonb(delivery_key)
                  FROM export_jobs AS job
                  WHERE NOT has_skipped
@@ -10263,8 +11149,9 @@ $$;
 REVOKE ALL ON FUNCTION unrecorded_deliveries FROM PUBLIC;
 COMMENT ON FUNCTION unrecorded_deliveries IS
     'Returns up to ten deliveries that arrived after the backup, according to a person, an answer or a journal, and '
-    'whose rows are missing from a ledger that waits after the restore. A ledger in which a person has skipped rows '
-    'since the acceptance is left out. The result keeps a person from confirming an incomplete ledger by accident.';
+    'whose rows are missing from a ledger that waits after the restore. Each is a delivery key, or {"file_of_answer": '
+    'name} if only an answer shows it. Only ledgers with send = "once" count, and not one in which a person has '
+    'skipped rows since the acceptance. The result keeps a person from confirming an incomplete ledger by accident.';
 GRANT EXECUTE ON FUNCTION unrecorded_deliveries TO waybill_api;
 
 CREATE OR REPLACE FUNCTION request_line_id(entry bigint, recorded timestamptz) RETURNS uuid LANGUAGE sql IMMUTABLE
@@ -10297,6 +11184,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                            'write_off', CASE
                                WHEN action IN ('write_off_rows', 'resend_rows') THEN journal_write_off(entry.detail)
                            END,
+                           -- If a person ended or edited a scheduled job, the job is copied too, without its position
+                           -- in the delivery order (`turn`) and its files. See `restore_ended_runs`.
                            'run', CASE
                                WHEN job.occurrence IS NOT NULL
                                    AND action IN ('job.cancel', 'job.give_up', 'job.dismiss', 'job.edit')
@@ -10306,6 +11195,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                    )
                    ORDER BY entry.id
                ) FILTER (
+                   -- A request, whose `origin` says where it came from, is copied only if it may have taken effect. A
+                   -- new job is not copied once it has been published, because the publish has a line of its own.
                    WHERE action IN ('refusing_answer', 'add_answer', 'write_off_rows', 'resend_rows')
                       OR origin IS NOT NULL
                           AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore')
@@ -10326,6 +11217,9 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                                       )
                               WHEN action IN ('destination.pause', 'destination.retire') THEN NOT destination.enabled
                               WHEN action = 'destination.enable' THEN destination.enabled
+                              -- The first four outcomes are the successes of these actions. `Held` means that the
+                              -- counter still waits after a restore. With `NotKnown` or no outcome, the request may
+                              -- have succeeded.
                               WHEN action IN ('destination.state_serial', 'job.give_up', 'row.release')
                                   THEN coalesce(
                                       outcome IN ('Counting', 'Held', 'GivenUp', 'Released', 'NotKnown'), true
@@ -10338,7 +11232,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                ),
                '[]'
            )
-    -- Write-offs carry their rows, so the number of rows is limited to keep one result within ten megabytes.
+    -- Write-offs carry their rows, at about 38 bytes each, so the number of rows is limited to keep one result within
+    -- ten megabytes.
     FROM (
         SELECT (one).*
         FROM (
@@ -10355,10 +11250,12 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         WHERE coalesce(rows, 0) <= 250000
     ) AS entry
     CROSS JOIN request_line_id(entry.id, recorded_at) AS line
-    CROSS JOIN CAST(CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target END AS uuid) AS subject
-    LEFT JOIN destinations AS named
-        ON named.id = coalesce(
-            subject, (SELECT id FROM destinations WHERE (tenant_id, name) = (entry.tenant_id, target))
+    -- An entry's `target` may be the id of a job, or the id or name of a destination.
+    CROSS JOIN CAST(CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target END AS uuid)
+        AS target_id
+    LEFT JOIN destinations AS target_destination
+        ON target_destination.id = coalesce(
+            target_id, (SELECT id FROM destinations WHERE (tenant_id, name) = (entry.tenant_id, target))
         )
     -- The entries of these two actions do not name the job that they created, so it is found by its creator and time.
     LEFT JOIN export_jobs AS job
@@ -10366,14 +11263,16 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
             WHEN action IN ('job.resend', 'destination.run_now') THEN (
                 SELECT id
                 FROM export_jobs
-                WHERE destination_id = coalesce(named.id, (SELECT destination_id FROM export_jobs WHERE id = subject))
+                WHERE destination_id = coalesce(
+                    target_destination.id, (SELECT destination_id FROM export_jobs WHERE id = target_id)
+                )
                   AND created_at >= recorded_at
                   AND created_by = actor
                 ORDER BY created_at LIMIT 1
             )
-            ELSE subject
+            ELSE target_id
         END
-    LEFT JOIN destinations AS destination ON destination.id = coalesce(named.id, job.destination_id)
+    LEFT JOIN destinations AS destination ON destination.id = coalesce(target_destination.id, job.destination_id)
     -- An entry is copied only after a second. By then, the entries with lower ids have committed, and most requests
     -- have ended.
     WHERE recorded_at < statement_timestamp() - interval '1 second'
@@ -10381,7 +11280,9 @@ $$;
 REVOKE ALL ON FUNCTION journal_requests FROM PUBLIC;
 COMMENT ON FUNCTION journal_requests IS
     'Returns the next audit entries that a journal must store, as journal lines. last_id is the last entry that was '
-    'considered, which the caller passes to note_copied_requests.';
+    'considered, which the caller passes to note_copied_requests. A line''s content has the audit entry, its '
+    'destination and delivery key, and is_piece, which says whether a delivery that was given up is a piece. It may '
+    'also have the affected rows (write_off) or a scheduled job (run).';
 GRANT EXECUTE ON FUNCTION journal_requests TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION note_copied_requests(journal uuid, last_id bigint) RETURNS void
@@ -10407,6 +11308,8 @@ LANGUAGE sql STABLE AS $$
           AND action NOT IN ('refusing_answer', 'add_answer', 'write_off_rows', 'resend_rows')
           AND recorded_at > last_acceptance()
     )
+    -- Here and below, `coalesce(status IN ('Queued', 'Running'), is_scheduled)` means that the job can still be sent:
+    -- it is queued or running, or the database lacks it and its schedule would create it again.
     SELECT attempt_id, entry, destination, key,
            action IN (
                'job.cancel', 'job.edit', 'row.skip', 'row.decide', 'destination.pause', 'destination.retire',
@@ -10417,31 +11320,35 @@ LANGUAGE sql STABLE AS $$
                    OR action = 'job.give_up' AND coalesce(status IN ('Queued', 'Running'), is_scheduled)
                ) IS TRUE
                OR (
+                   -- With a ledger, these decisions also determine whether the job's rows go into a later file.
                    action IN ('job.give_up', 'job.correct')
                    AND EXISTS (SELECT FROM row_records WHERE destination_id = destination AND send <> 'all')
                ),
            is_returned
-    FROM lost AS own
+    FROM lost AS this_request
     WHERE CASE
+        -- A lost job matters unless its delivery key exists again, or a person had canceled it.
         WHEN action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now')
             THEN NOT EXISTS (SELECT FROM deliveries WHERE tenant_id = (entry).tenant_id AND delivery_key = key)
                 AND job_id NOT IN (SELECT job_id FROM lost WHERE action = 'job.cancel')
         WHEN action IN ('job.cancel', 'job.edit') THEN coalesce(status IN ('Queued', 'Running'), is_scheduled)
-        -- The rows of a piece that the restore has lost are owed anyway.
+        -- `stated.rows` is what the person chose for the rows: `owed` or `written_off`. The rows of a piece that the
+        -- restore has lost are owed anyway.
         WHEN action = 'job.give_up' AND is_piece AND (entry).detail #>> '{stated,rows}' = 'owed'
             THEN EXISTS (SELECT FROM deliveries WHERE tenant_id = (entry).tenant_id AND delivery_key = key)
-        -- The request need not be repeated if its write-off was restored, and none of its jobs can still be sent.
+        -- The request need not be repeated if its write-off was restored, and none of its jobs can still be sent. No id
+        -- links the two audit entries, so they are matched by destination, person and reason, within 30 minutes.
         WHEN action IN ('row.skip', 'row.decide', 'job.give_up')
             AND NOT coalesce(status IN ('Queued', 'Running'), is_scheduled)
         THEN (
             SELECT bool_and(is_returned)
-            FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS noted
+            FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS rows_entry
             WHERE part = 'request'
-              AND noted.action = 'write_off_rows'
-              AND noted.target = destination::text
-              AND noted.actor = (entry).actor
-              AND noted.recorded_at BETWEEN (entry).recorded_at AND (entry).recorded_at + interval '30 minutes'
-              AND noted.detail -> 'reason' = (entry).detail -> 'reason'
+              AND rows_entry.action = 'write_off_rows'
+              AND rows_entry.target = destination::text
+              AND rows_entry.actor = (entry).actor
+              AND rows_entry.recorded_at BETWEEN (entry).recorded_at AND (entry).recorded_at + interval '30 minutes'
+              AND rows_entry.detail -> 'reason' = (entry).detail -> 'reason'
               AND coalesce((entry).detail #>> '{stated,rows}', 'written_off') = 'written_off'
         ) IS NOT TRUE
         WHEN action = 'job.reconcile' THEN status = 'OutcomeUnknown'
@@ -10457,15 +11364,17 @@ LANGUAGE sql STABLE AS $$
                 ) THEN bool_and(still_sent) IS TRUE
                 ELSE bool_or(still_sent) IS NOT FALSE
             END
-            FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS noted,
+            FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS rows_entry,
                  journaled_rows(content -> 'write_off') AS one,
-                 coalesce((batch_of_sent_row(one.key)).began_at < noted.recorded_at, false) AS still_sent
+                 coalesce((batch_of_sent_row(one.key)).began_at < rows_entry.recorded_at, false) AS still_sent
             WHERE part = 'request'
-              AND noted.action = 'resend_rows'
-              AND noted.target = destination::text
-              AND noted.detail -> 'reason' = (entry).detail -> 'reason'
-              AND noted.recorded_at BETWEEN (entry).recorded_at AND (entry).recorded_at + interval '30 minutes'
+              AND rows_entry.action = 'resend_rows'
+              AND rows_entry.target = destination::text
+              AND rows_entry.detail -> 'reason' = (entry).detail -> 'reason'
+              AND rows_entry.recorded_at BETWEEN (entry).recorded_at AND (entry).recorded_at + interval '30 minutes'
         )
+        -- These count only if no later request paused or enabled the destination. A pause or an enabling is also left
+        -- out if the destination is in that state anyway, unless an earlier run of the recovery has listed it.
         WHEN action IN ('destination.pause', 'destination.retire', 'destination.enable') THEN (
             action = 'destination.retire'
             OR is_returned
@@ -10473,10 +11382,11 @@ LANGUAGE sql STABLE AS $$
         )
         AND NOT EXISTS (
             SELECT FROM lost
-            WHERE destination = own.destination
-              AND (entry).recorded_at > (own.entry).recorded_at
+            WHERE destination = this_request.destination
+              AND (entry).recorded_at > (this_request.entry).recorded_at
               AND action IN ('destination.pause', 'destination.enable')
         )
+        -- A later publish has brought the counter up to date.
         WHEN action = 'destination.state_serial' THEN NOT EXISTS (
             SELECT FROM export_jobs WHERE destination_id = destination AND publish_intended_at > (entry).recorded_at
         )
@@ -10511,7 +11421,9 @@ COMMENT ON FUNCTION restore_ended_runs IS
     'Restores the scheduled jobs that were created after the backup, and that a person ended before they were sent. '
     'Their schedules would otherwise create them again.';
 
-CREATE OR REPLACE FUNCTION restore_refusing_answers() RETURNS void LANGUAGE sql AS $$
+CREATE OR REPLACE FUNCTION flag_lost_answers() RETURNS void LANGUAGE sql AS $$
+    -- The audit entry's detail has columns of `answers`, and `about` says what the answer was about. `stands_for` is
+    -- the unreadable answer in whose place a person added this one.
     INSERT INTO answers (
         id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, added_by, added_because,
         stands_for, read_at, outcome, needs_person, problem
@@ -10539,15 +11451,15 @@ CREATE OR REPLACE FUNCTION restore_refusing_answers() RETURNS void LANGUAGE sql 
     WHERE part = 'request' AND content #>> '{entry,action}' = 'refusing_answer'
     ON CONFLICT DO NOTHING
 $$;
-REVOKE ALL ON FUNCTION restore_refusing_answers FROM PUBLIC;
-COMMENT ON FUNCTION restore_refusing_answers IS
+REVOKE ALL ON FUNCTION flag_lost_answers FROM PUBLIC;
+COMMENT ON FUNCTION flag_lost_answers IS
     'Records each lost answer that refused something, or that a person had added, as an unreadable answer that needs '
     'attention until it is fetched or added again. The partner may have removed the answer, and its refusals would '
     'otherwise go unnoticed.';
 
-CREATE OR REPLACE FUNCTION restore_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
+CREATE OR REPLACE FUNCTION record_lost_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
     WITH lost AS (SELECT * FROM lost_requests()),
-    noted AS (UPDATE journal_lines SET is_returned = true WHERE attempt_id IN (SELECT line FROM lost)),
+    marked AS (UPDATE journal_lines SET is_returned = true WHERE attempt_id IN (SELECT line FROM lost)),
     disabled AS (
         UPDATE destinations AS one
         SET enabled = false
@@ -10557,6 +11469,8 @@ CREATE OR REPLACE FUNCTION restore_requests(person text) RETURNS jsonb LANGUAGE 
               WHERE holds_back
                 AND NOT is_returned
                 AND CASE (entry).action
+                    -- A bulk cancellation without a destination may have affected any destination of the tenant. Only
+                    -- those with jobs or schedules that could send are disabled.
                     WHEN 'job.cancel_many'
                         THEN coalesce(destination = one.id, (entry).tenant_id = one.tenant_id)
                             AND EXISTS (
@@ -10579,16 +11493,19 @@ CREATE OR REPLACE FUNCTION restore_requests(person text) RETURNS jsonb LANGUAGE 
                    ELSE (entry).target
                END,
                CASE
+                   -- `owed_to` makes the destination report the job as lost until its delivery key is used again
+                   -- (sql/reports/destinations.sql). That is not wanted if a person had given the delivery up.
                    WHEN (entry).action IN ('job.create', 'job.send_file', 'job.resend')
                        AND NOT EXISTS (
                            SELECT FROM lost
-                           WHERE (entry).action = 'job.give_up' AND (destination, key) = (own.destination, own.key)
+                           WHERE (entry).action = 'job.give_up'
+                             AND (destination, key) = (this_request.destination, this_request.key)
                        )
                        THEN coalesce((entry).detail, '{}') || jsonb_build_object('owed_to', destination)
                    ELSE (entry).detail
                END,
                (entry).recorded_at, (entry).origin, 'LostInRestore'
-        FROM lost AS own
+        FROM lost AS this_request
         WHERE NOT is_returned
         UNION ALL
         SELECT tenant_id, person, 'disable_destination', id::text,
@@ -10615,8 +11532,8 @@ CREATE OR REPLACE FUNCTION restore_requests(person text) RETURNS jsonb LANGUAGE 
         )
     )
 $$;
-REVOKE ALL ON FUNCTION restore_requests FROM PUBLIC;
-COMMENT ON FUNCTION restore_requests IS
+REVOKE ALL ON FUNCTION record_lost_requests FROM PUBLIC;
+COMMENT ON FUNCTION record_lost_requests IS
     'Records the lost requests in the audit log with the outcome LostInRestore, and disables each destination at which '
     'one of them kept something from being sent. Returns the requests and the disabled destinations, for the recovery '
     'plan.';
@@ -10636,20 +11553,22 @@ COMMENT ON FUNCTION end_of_backup IS
     'Returns the time of the last publish that the restored database knows without the journals, or that of the last '
     'acceptance or the installation if it is later. The backup was made no earlier than this.';
 
-CREATE OR REPLACE FUNCTION journals_since(backup timestamptz)
+CREATE OR REPLACE FUNCTION journals_since(backup_time timestamptz)
 RETURNS TABLE (place text, state text, seen_at timestamptz, publishes bigint)
 LANGUAGE sql STABLE AS $$
     SELECT place,
            CASE
                WHEN handed_in_under = here::text THEN CASE WHEN has_gap THEN 'has_gap' ELSE 'read' END
-               WHEN seen_at > backup - interval '1 minute' THEN 'missing'
+               -- `seen_at` is updated only periodically, so the host may have run a little longer.
+               WHEN seen_at > backup_time - interval '1 minute' THEN 'missing'
                ELSE 'stopped_before'
            END,
            seen_at,
            (SELECT count(*) FROM journal_lines WHERE journal_id = journals.id AND fenced_at > last_acceptance())
     FROM journals, database_history() AS here
     WHERE handed_in_under = here::text
-       OR seen_at > backup - interval '30 days'
+       -- A journal that was last seen over 30 days before the backup is not listed.
+       OR seen_at > backup_time - interval '30 days'
            -- Leave out a journal that was missing at an earlier restore and has not been seen since, because a person
            -- has already accepted its loss.
            AND NOT EXISTS (
@@ -10664,7 +11583,7 @@ LANGUAGE sql STABLE AS $$
     FROM hosts
     WHERE version ~ '^0\.[0-3]\.'
       AND 'worker' = ANY (roles)
-      AND coalesce(stopped_at, seen_at + interval '1 minute') > backup
+      AND coalesce(stopped_at, seen_at + interval '1 minute') > backup_time
 $$;
 REVOKE ALL ON FUNCTION journals_since FROM PUBLIC;
 COMMENT ON FUNCTION journals_since IS
@@ -10675,6 +11594,8 @@ COMMENT ON FUNCTION journals_since IS
 CREATE OR REPLACE FUNCTION unjournaled_publishes() RETURNS SETOF jsonb LANGUAGE sql STABLE AS $$
     SELECT DISTINCT shown_as
     FROM (
+        -- Each host also keeps its latest publish fence in a file, its "witness". `forgotten_fences` has those that the
+        -- database turned out to lack.
         SELECT attempt_id, fenced_at,
                coalesce(
                    (SELECT to_jsonb(delivery_key) FROM export_jobs WHERE id = job_id), jsonb_build_object('job', job_id)
@@ -10682,6 +11603,7 @@ CREATE OR REPLACE FUNCTION unjournaled_publishes() RETURNS SETOF jsonb LANGUAGE 
                NULL::uuid, NULL
         FROM forgotten_fences
         UNION ALL
+        -- Each journal entry names an earlier delivery to its destination (`earlier_delivery`).
         SELECT (earlier ->> 'attempt')::uuid, (earlier ->> 'at')::timestamptz,
                jsonb_build_object('key_and_host', ARRAY[earlier ->> 'key', coalesce(earlier ->> 'by', '')]),
                (content #>> '{own,job,tenant_id}')::uuid, earlier ->> 'key'
@@ -10698,7 +11620,8 @@ $$;
 REVOKE ALL ON FUNCTION unjournaled_publishes FROM PUBLIC;
 COMMENT ON FUNCTION unjournaled_publishes IS
     'Returns the publishes that neither the backup nor an imported journal has, although a host''s witness or another '
-    'journal entry shows that they happened. Each is evidence that a journal is missing.';
+    'journal entry shows that they happened. Each is evidence that a journal is missing. It is shown as a delivery '
+    'key, as {"job": id} if the job is lost too, or as {"key_and_host": [key, worker]}.';
 
 CREATE OR REPLACE FUNCTION restore_deliveries() RETURNS jsonb LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
@@ -10727,6 +11650,7 @@ BEGIN
         BEGIN
             PERFORM CASE line.part WHEN 'publish' THEN restore_delivery(line) ELSE restore_write_off(line) END;
         EXCEPTION
+            -- restoring.sql raises this code for a delivery that cannot be restored. Only this line is rolled back.
             WHEN SQLSTATE 'WB030' THEN
                 obstacles := obstacles || jsonb_build_object(line.attempt_id, SQLERRM);
             WHEN unique_violation OR foreign_key_violation THEN
@@ -10735,9 +11659,10 @@ BEGIN
                 );
         END;
     END LOOP;
-    PERFORM restore_ended_runs(), restore_refusing_answers();
+    PERFORM restore_ended_runs(), flag_lost_answers();
     -- `turns` has the delivery order. Its last position must belong to the last publish, in whichever order the
-    -- journals were imported, so each restored delivery is moved to the end, oldest first.
+    -- journals were imported, so each restored delivery is moved to the end, oldest first. `DEFAULT` is the next
+    -- position. A delivery stays in place if its first job has a publish that did not come from a journal.
     FOR original IN
         SELECT coalesce(member_of, replaces_job_id, id) FROM journal_lines JOIN export_jobs ON id = job_id
         WHERE is_returned AND fenced_at > last_acceptance() GROUP BY 1 ORDER BY min(fenced_at)
@@ -10747,6 +11672,7 @@ BEGIN
             SELECT FROM export_jobs AS job WHERE id = original AND publish_intended_at IS NOT NULL
               AND NOT EXISTS (SELECT FROM journal_lines WHERE attempt_id = job.attempt_id));
     END LOOP;
+    -- PostgreSQL refuses to alter a table that has deferred checks pending, so they are run first.
     SET CONSTRAINTS ALL IMMEDIATE;
     ALTER TABLE export_jobs ENABLE TRIGGER USER;
     ALTER TABLE export_attempt_events ENABLE TRIGGER USER;
@@ -10772,6 +11698,8 @@ COMMENT ON FUNCTION resume_restored_ledgers IS
 
 CREATE OR REPLACE FUNCTION waited_before_restore(known_system bigint, known_timeline bigint) RETURNS boolean
 LANGUAGE sql STABLE AS $$
+    -- It was waiting if its history is older than that of the last acceptance, apart from an advance acceptance of
+    -- lossless failovers. A `known_system` of 0 is a separate case, which `end_recovery_mode` explains.
     SELECT known_system <> 0 AND coalesce((
         SELECT system <> known_system OR timeline > known_timeline FROM accepted_losses
         WHERE job_id IS NULL AND NOT (standing AND fences_intact) ORDER BY id DESC LIMIT 1), false)
@@ -10784,7 +11712,7 @@ COMMENT ON FUNCTION waited_before_restore IS
 CREATE OR REPLACE FUNCTION end_recovery_mode(person text, reason text) RETURNS uuid[] LANGUAGE plpgsql AS $$
 DECLARE
     here record := database_history();
-    published uuid[] := ARRAY(SELECT DISTINCT destination FROM journaled_deliveries());
+    with_lost_publishes uuid[] := ARRAY(SELECT DISTINCT destination FROM journaled_deliveries());
     -- These destinations have a ledger that a person must confirm. A `known_system` of 0 marks a ledger, schedule or
     -- counter that is newer than the backup. A person may have given it a starting point, which the journals show only
     -- through a later publish, so it is resumed only if there was one.
@@ -10799,15 +11727,17 @@ DECLARE
           AND send <> 'all'
           AND (
               waited_before_restore(known_system, known_timeline)
-              OR (known_system = 0 AND destination_id <> ALL (published))
+              OR (known_system = 0 AND destination_id <> ALL (with_lost_publishes))
           )
     );
-    -- The ledgers of these destinations are resumed later, by `resume_answered_ledgers`.
-    answered uuid[] := ARRAY(
+    -- These destinations get answers from the partner, which may reveal a file that no journal has. Their ledgers are
+    -- resumed later, by `resume_answered_ledgers`.
+    awaiting_answers uuid[] := ARRAY(
         SELECT id
         FROM destinations
         WHERE rules ? 'answers' AND why_rows_wait(id) = 'restored' AND id <> ALL (incomplete)
     );
+    -- The schedules to resume. A `chain` identifies a schedule across renames, and `last_occurrence` is its last run.
     chains uuid[] := ARRAY(
         SELECT chain
         FROM schedules
@@ -10824,16 +11754,22 @@ BEGIN
     UPDATE serial_numbers SET known_system = here.system, known_timeline = here.timeline
     WHERE NOT waited_before_restore(known_system, known_timeline) AND (known_system <> 0 OR last IS NOT NULL);
     PERFORM resume_restored_ledgers(
-        ARRAY(SELECT DISTINCT destination_id FROM row_records WHERE destination_id <> ALL (incomplete || answered))
+        ARRAY(
+            SELECT DISTINCT destination_id FROM row_records WHERE destination_id <> ALL (incomplete || awaiting_answers)
+        )
     );
+    -- Have all answers fetched again now, and drop any host's claim (`token`) on fetching them.
     UPDATE answer_folders SET requested_at = clock_timestamp(), token = NULL, expires_at = NULL;
+    -- `recovered_losses` has the acceptances that a recovery has made. Only the newest awaits answers. Its last column,
+    -- `is_in_doubt`, says that some ledger needs a person all the same.
     UPDATE recovered_losses SET awaits_answers = '{}';
     WITH accepted AS (
         INSERT INTO accepted_losses (system, timeline, fences_intact, statement, accepted_by, recorded_at)
         VALUES (here.system, here.timeline, true, reason, person, clock_timestamp()) RETURNING id)
-    INSERT INTO recovered_losses SELECT id, answered, incomplete <> '{}' FROM accepted;
+    INSERT INTO recovered_losses SELECT id, awaiting_answers, incomplete <> '{}' FROM accepted;
+    -- The lines of publishes whose rows are missing are kept, so that `unrecorded_deliveries` can report them.
     DELETE FROM journal_lines WHERE attempt_id NOT IN (SELECT attempt_id FROM journal_lines WHERE lacks_rows);
-    RETURN answered;
+    RETURN awaiting_answers;
 END $$;
 REVOKE ALL ON FUNCTION end_recovery_mode FROM PUBLIC;
 COMMENT ON FUNCTION end_recovery_mode IS
@@ -10851,6 +11787,8 @@ BEGIN
         JOIN accepted_losses AS accepted ON id = loss_id
         JOIN database_history() USING (system, timeline), unnest(awaits_answers) AS destination
         JOIN answer_folders AS folder ON destination_id = destination
+        -- The folder was listed after the recovery, no host is fetching from it (`token`), the last fetch had no error
+        -- and left no file for later (`due_at`), and every answer has been read.
         WHERE listed_at > accepted.recorded_at
           AND token IS NULL
           AND problem IS NULL
@@ -10917,8 +11855,8 @@ CREATE OR REPLACE FUNCTION recover_from_journals(
 ) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    accepted timestamptz := last_acceptance();
-    backup timestamptz;
+    accepted_until timestamptz := last_acceptance();
+    backup_time timestamptz;
     obstacles jsonb;
     were_open uuid[] := ARRAY(SELECT id FROM export_jobs WHERE status IN ('Queued', 'Running', 'Delivering'));
     plan jsonb;
@@ -10927,15 +11865,15 @@ BEGIN
     IF NOT installation_in_recovery_mode() THEN
         RETURN NULL;
     END IF;
-    backup := end_of_backup();
+    backup_time := end_of_backup();
     plan := jsonb_build_object(
-        'known_until', backup,
-        'hosts', ARRAY(SELECT one FROM journals_since(backup) AS one ORDER BY place, state),
+        'known_until', backup_time,
+        'hosts', ARRAY(SELECT one FROM journals_since(backup_time) AS one ORDER BY place, state),
         'unjournaled', ARRAY(SELECT unjournaled_publishes() ORDER BY 1)
     );
     obstacles := restore_deliveries();
     PERFORM restore_rows_to_send_again();
-    plan := plan || restore_requests(person);
+    plan := plan || record_lost_requests(person);
     WITH listed AS (SELECT * FROM jsonb_to_recordset(listings) AS file (destination uuid, name text, modified float8)),
     journaled AS (SELECT * FROM journaled_deliveries() WITH ORDINALITY),
     -- The clock of the partner's server may be wrong. A file therefore also counts as new if it was modified after the
@@ -10945,9 +11883,11 @@ BEGIN
         FROM listed
         LEFT JOIN export_jobs AS job
             ON (destination_id, expected_file_name) = (destination, name)
-                AND publish_intended_at BETWEEN accepted AND backup
+                AND publish_intended_at BETWEEN accepted_until AND backup_time
     ),
-    ours AS NOT MATERIALIZED (SELECT expected_file_name AS name FROM export_jobs UNION ALL SELECT file FROM journaled)
+    known_names AS NOT MATERIALIZED (
+        SELECT expected_file_name AS name FROM export_jobs UNION ALL SELECT file FROM journaled
+    )
     SELECT plan || jsonb_build_object(
         'deliveries', ARRAY(
             SELECT jsonb_build_object(
@@ -10970,10 +11910,10 @@ BEGIN
         'unknown_files', ARRAY(
             SELECT format('%s at %s', name, (SELECT name FROM destinations WHERE id = destination))
             FROM dated AS listed
-            WHERE (modified >= floor(extract(epoch FROM backup)) OR modified > last_known)
-              AND NOT EXISTS (SELECT FROM ours WHERE name = listed.name)
+            WHERE (modified >= floor(extract(epoch FROM backup_time)) OR modified > last_known)
+              AND NOT EXISTS (SELECT FROM known_names WHERE name = listed.name)
               -- A trigger file or an acknowledgment is often named by adding an extension to the data file's name.
-              AND NOT EXISTS (SELECT FROM ours WHERE name = regexp_replace(listed.name, '\.[^.]*$', ''))
+              AND NOT EXISTS (SELECT FROM known_names WHERE name = regexp_replace(listed.name, '\.[^.]*$', ''))
             ORDER BY 1
         ),
         'ended_jobs', ARRAY(
@@ -10990,6 +11930,8 @@ BEGIN
         'open_periods', (SELECT count(*) FROM open_periods WHERE closed_at IS NULL)
     )
     INTO plan;
+    -- The last two conditions require that at least one journal was imported, and that no host that may have published
+    -- since the backup has a missing or incomplete one.
     IF has_all_hosts
        AND obstacles = '{}'
        AND plan -> 'unjournaled' = '[]'
@@ -11004,9 +11946,11 @@ END $$;
 REVOKE ALL ON FUNCTION recover_from_journals FROM PUBLIC;
 COMMENT ON FUNCTION recover_from_journals IS
     'Restores the lost deliveries, ends recovery mode if nothing suggests a missing journal, and returns a report of '
-    'both. A caller who wants only the plan rolls back. listings has the files in the partners'' folders. '
-    'has_all_hosts is false if the person knows of a missing journal, and ignores_files means that the unknown files '
-    'in listings are not ours. Returns null outside recovery mode.';
+    'both. A caller who wants only the plan rolls back. listings has the files in the partners'' folders, each as '
+    'destination, name and modified (Unix time). has_all_hosts is false if the person knows of a missing journal, and '
+    'ignores_files means that the unknown files in listings are not ours. In the report, obstacle says why a delivery '
+    'could not be restored, unknown_files are new files that no job or journal explains, ended_jobs were unfinished '
+    'before this call, and ends_hold says whether recovery mode has ended. Returns null outside recovery mode.';
 GRANT EXECUTE ON FUNCTION recover_from_journals TO waybill_corrector;
 
 CREATE OR REPLACE FUNCTION wake_jobs_after_recovery() RETURNS trigger
@@ -11024,7 +11968,7 @@ COMMENT ON FUNCTION wake_jobs_after_recovery IS
     'Wakes the queued jobs that an acceptance lets continue. A broker outside the database is not restored with it, '
     'and may have used up their wake-ups after the backup.';
 
-CREATE OR REPLACE FUNCTION restore_turn(turn turns) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION restore_order_position(turn turns) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     days date[] := (SELECT serial_period(rules, turn.day) FROM destinations WHERE id = turn.destination_id);
     other export_jobs;
@@ -11043,7 +11987,8 @@ BEGIN
         OR other.status = 'Completed'
         OR (other.status = 'Queued' AND set_of(other) IS NOT NULL)
     )
-       -- After the partner has refused a file, a person can lower the counter, so that its number is used again.
+       -- After the partner has refused a file, a person can lower the counter (`destination.state_serial`), so that its
+       -- number is used again. It is no conflict if a journal has such a request.
        AND NOT EXISTS (
            SELECT FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
            WHERE part = 'request'
@@ -11055,6 +12000,7 @@ BEGIN
     THEN
         RAISE EXCEPTION 'the delivery % has the same serial number', other.delivery_key USING ERRCODE = 'WB030';
     ELSIF other.status IN ('Queued', 'Running') THEN
+        -- The other job is built again, with a new number.
         DELETE FROM turns WHERE original_job_id = other.id;
         DELETE FROM kept_files WHERE job_id = other.id;
     ELSE
@@ -11066,9 +12012,12 @@ BEGIN
     VALUES (turn.original_job_id, turn.destination_id, turn.serial, turn.round, turn.day)
     ON CONFLICT (original_job_id) DO UPDATE
     SET destination_id = excluded.destination_id, serial = excluded.serial, round = excluded.round, day = excluded.day;
+    -- These are the date that the file shows, its number among that day's files, and the rows in all earlier files.
     UPDATE turns
     SET (counted_on, day_serial, rows_before) = (turn.counted_on, turn.day_serial, turn.rows_before)
     WHERE original_job_id = turn.original_job_id;
+    -- Only a counter that is reset can move back. `spent_through` is the number up to which none may be used again, and
+    -- applies to one round.
     UPDATE serial_numbers
     SET last = turn.serial, round = greatest(round, turn.round),
         spent_through = CASE WHEN round = turn.round THEN spent_through END
@@ -11084,21 +12033,23 @@ BEGIN
       AND day IS NULL
       AND (SELECT piece_of FROM export_jobs WHERE id = turn.original_job_id) IS NOT NULL;
 END $$;
-REVOKE ALL ON FUNCTION restore_turn FROM PUBLIC;
-COMMENT ON FUNCTION restore_turn IS
+REVOKE ALL ON FUNCTION restore_order_position FROM PUBLIC;
+COMMENT ON FUNCTION restore_order_position IS
     'Restores a delivery''s position in the delivery order and its serial number, and advances the counter to that '
     'number.';
 
-CREATE OR REPLACE FUNCTION restore_period(job export_jobs, bound scheduled_jobs, written jsonb) RETURNS uuid LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION restore_period(job export_jobs, scheduled scheduled_jobs, schedule_json jsonb) RETURNS uuid
+LANGUAGE plpgsql AS $$
 DECLARE
+    -- `occurrence` is the time of the job's run, at which its period ends.
     period tstzrange := tstzrange(least((job.scope ->> 'period_start')::timestamptz, job.occurrence), job.occurrence);
-    first timestamptz := (written ->> 'first_start')::timestamptz;
-    found_one record;
-    reached timestamptz;
+    first_period_start timestamptz := (schedule_json ->> 'first_start')::timestamptz;
+    schedule_row record;
+    covered_until timestamptz;
 BEGIN
     -- A chain identifies a schedule's sequence of periods. A schedule that is newer than the backup got another chain
     -- when it was registered again, so it is also looked up by its name and by its scope.
-    SELECT * INTO found_one
+    SELECT * INTO schedule_row
     FROM (
         SELECT chain, name, definition, last_occurrence
         FROM schedules
@@ -11108,29 +12059,31 @@ BEGIN
         FROM removed_schedules
         WHERE destination_id = job.destination_id
     ) AS one
-    WHERE chain = bound.chain
-       OR name = written ->> 'name'
-       OR (last_occurrence IS NULL AND definition -> 'scope' = written -> 'scope')
-    ORDER BY chain = bound.chain DESC, name = written ->> 'name' DESC LIMIT 1;
+    WHERE chain = scheduled.chain
+       OR name = schedule_json ->> 'name'
+       OR (last_occurrence IS NULL AND definition -> 'scope' = schedule_json -> 'scope')
+    ORDER BY chain = scheduled.chain DESC, name = schedule_json ->> 'name' DESC LIMIT 1;
     IF NOT FOUND OR job.occurrence IS NULL THEN
-        RETURN found_one.chain;
+        RETURN schedule_row.chain;
     END IF;
     WITH covered AS (
         DELETE FROM open_periods
-        WHERE chain = found_one.chain AND closed_at IS NULL AND tstzrange(period_start, period_end) && period
+        WHERE chain = schedule_row.chain AND closed_at IS NULL AND tstzrange(period_start, period_end) && period
         RETURNING *
     )
     INSERT INTO open_periods (destination_id, chain, period_start, period_end, scope, query_digest, why)
     SELECT destination_id, chain, lower(rest), upper(rest), scope, query_digest, why
     FROM covered, unnest(tstzmultirange(tstzrange(period_start, period_end)) - tstzmultirange(period)) AS rest;
-    reached := coalesce(found_one.last_occurrence, nullif(first, '-infinity'));
+    covered_until := coalesce(schedule_row.last_occurrence, nullif(first_period_start, '-infinity'));
     INSERT INTO open_periods (destination_id, chain, period_start, period_end, scope, query_digest, why)
-    SELECT job.destination_id, found_one.chain, reached, lower(period), coalesce(found_one.definition -> 'scope', '{}'),
-           bound.query_digest, 'a restore has lost its job, and the journals have no file of it'
+    SELECT job.destination_id, schedule_row.chain, covered_until, lower(period),
+           coalesce(schedule_row.definition -> 'scope', '{}'),
+           scheduled.query_digest, 'a restore has lost its job, and the journals have no file of it'
+    -- `in_force_since` marks the active version, and `parameters` are those that its queries use.
     FROM destination_versions
     WHERE destination_id = job.destination_id
       AND in_force_since IS NOT NULL
-      AND reached < lower(period)
+      AND covered_until < lower(period)
       -- If the query has no period and a ledger tracks its rows, this file includes the rows of the runs before it, and
       -- no period is left open.
       AND (
@@ -11141,18 +12094,21 @@ BEGIN
       );
     UPDATE schedules
     SET last_occurrence = greatest(last_occurrence, job.occurrence),
-        first_start = coalesce(first_start, first, '-infinity'),
+        first_start = coalesce(first_start, first_period_start, '-infinity'),
+        -- No run before `since` is due. If the schedule has the definition that the journal's digest shows, it was
+        -- already in effect at this run.
         since = CASE
-            WHEN sha256(convert_to(definition::text, 'UTF8')) = (written ->> 'definition')::bytea
+            WHEN sha256(convert_to(definition::text, 'UTF8')) = (schedule_json ->> 'definition')::bytea
                 THEN least(since, job.occurrence)
             ELSE since
         END
-    WHERE chain = found_one.chain;
+    WHERE chain = schedule_row.chain;
+    -- `closed` means that a person has declared that the removed schedule needs no more files.
     UPDATE removed_schedules
     SET last_occurrence = greatest(last_occurrence, job.occurrence)
-    WHERE chain = found_one.chain AND NOT closed;
+    WHERE chain = schedule_row.chain AND NOT closed;
     PERFORM flag_open_periods(job.destination_id);
-    RETURN found_one.chain;
+    RETURN schedule_row.chain;
 END $$;
 REVOKE ALL ON FUNCTION restore_period FROM PUBLIC;
 COMMENT ON FUNCTION restore_period IS
@@ -11160,16 +12116,16 @@ COMMENT ON FUNCTION restore_period IS
     'schedule''s last known run becomes an open period if no file covers it. Returns the schedule''s chain, or null if '
     'there is no such schedule.';
 
-CREATE OR REPLACE FUNCTION restore_files(job export_jobs, written jsonb) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION restore_files(job export_jobs, job_json jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    used final_name_uses := jsonb_populate_record(NULL::final_name_uses, nullif(written -> 'name', 'null'));
+    name_use final_name_uses := jsonb_populate_record(NULL::final_name_uses, nullif(job_json -> 'name', 'null'));
 BEGIN
     -- Content in a bucket survives a restore. Content that was stored in the database is lost, so its upload is
     -- restored as removed.
     INSERT INTO uploads (id, in_bucket, chunks, bytes, sha256, name, folded_name, named_at, review_at, removed_at)
     SELECT id, in_bucket, chunks, bytes, sha256, name, folded_name, named_at, clock_timestamp(),
            coalesce(removed_at, CASE WHEN NOT in_bucket THEN clock_timestamp() END)
-    FROM jsonb_populate_recordset(NULL::uploads, written -> 'uploads')
+    FROM jsonb_populate_recordset(NULL::uploads, job_json -> 'uploads')
     -- The backup may have been made while the file was being stored.
     ON CONFLICT (id) DO UPDATE
     SET (chunks, bytes, sha256, name, folded_name, named_at, review_at, removed_at) = (
@@ -11177,39 +12133,41 @@ BEGIN
         excluded.review_at, coalesce(uploads.removed_at, excluded.removed_at)
     )
     WHERE uploads.bytes IS NULL;
-    UPDATE deliveries SET upload_id = (written #>> '{delivery,upload_id}')::uuid
+    UPDATE deliveries SET upload_id = (job_json #>> '{delivery,upload_id}')::uuid
     WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND upload_id IS NULL;
     DELETE FROM kept_files WHERE job_id = job.id;
     INSERT INTO kept_files
     SELECT *
-    FROM jsonb_populate_record(NULL::kept_files, nullif(written -> 'kept', 'null'))
+    FROM jsonb_populate_record(NULL::kept_files, nullif(job_json -> 'kept', 'null'))
     WHERE job_id IS NOT NULL;
     DELETE FROM content_digests WHERE job_id = job.id;
     INSERT INTO content_digests
     SELECT *
-    FROM jsonb_populate_record(NULL::content_digests, nullif(written -> 'content', 'null'))
+    FROM jsonb_populate_record(NULL::content_digests, nullif(job_json -> 'content', 'null'))
     WHERE job_id IS NOT NULL;
     INSERT INTO member_sizes
-    SELECT job.id, written -> 'sizes'
-    WHERE written ->> 'sizes' IS NOT NULL
+    SELECT job.id, job_json -> 'sizes'
+    WHERE job_json ->> 'sizes' IS NOT NULL
     ON CONFLICT DO NOTHING;
-    IF used.job_id IS NULL THEN
+    IF name_use.job_id IS NULL THEN
         RETURN;
     END IF;
-    INSERT INTO final_name_uses SELECT used.* ON CONFLICT DO NOTHING;
-    INSERT INTO final_names AS taken (
+    INSERT INTO final_name_uses SELECT name_use.* ON CONFLICT DO NOTHING;
+    -- `final_names` says which delivery has reserved a name, and since when (`held_since`). The later use wins.
+    -- `folded_name` is the name without differences of letter case.
+    INSERT INTO final_names AS reserved (
         endpoint, directory, folded_name, tenant_id, delivery_key, job_id, reused, held_since
     )
-    SELECT used.endpoint, used.directory, used.folded_name, job.tenant_id, job.delivery_key, job.id,
-           contract @> '{"names_reused": true}', used.used_at
+    SELECT name_use.endpoint, name_use.directory, name_use.folded_name, job.tenant_id, job.delivery_key, job.id,
+           contract @> '{"names_reused": true}', name_use.used_at
     FROM destinations
     WHERE id = job.destination_id
     ON CONFLICT (endpoint, directory, folded_name) DO UPDATE
     SET (tenant_id, delivery_key, job_id, reused, held_since)
-        = (job.tenant_id, job.delivery_key, job.id, excluded.reused, used.used_at)
-    WHERE taken.held_since < used.used_at;
-    INSERT INTO file_references SELECT job.destination_id, job.expected_file_sha256, written ->> 'reference'
-    WHERE written ->> 'reference' IS NOT NULL ON CONFLICT DO NOTHING;
+        = (job.tenant_id, job.delivery_key, job.id, excluded.reused, name_use.used_at)
+    WHERE reserved.held_since < name_use.used_at;
+    INSERT INTO file_references SELECT job.destination_id, job.expected_file_sha256, job_json ->> 'reference'
+    WHERE job_json ->> 'reference' IS NOT NULL ON CONFLICT DO NOTHING;
     PERFORM index_job_identifiers(job)
     FROM destinations WHERE id = job.destination_id AND expects_answers(destinations);
 END $$;
@@ -11218,45 +12176,54 @@ COMMENT ON FUNCTION restore_files IS
     'Restores what is known about a job''s file: its final name, its kept files and their approval, and the '
     'identifiers that an answer can quote.';
 
-CREATE OR REPLACE FUNCTION restore_job(written jsonb) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION restore_job(job_json jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    job export_jobs := jsonb_populate_record(NULL::export_jobs, written -> 'job');
-    known export_jobs := (SELECT one FROM export_jobs AS one WHERE id = job.id);
-    bound scheduled_jobs := jsonb_populate_record(NULL::scheduled_jobs, written -> 'scheduled');
+    job export_jobs := jsonb_populate_record(NULL::export_jobs, job_json -> 'job');
+    existing export_jobs := (SELECT one FROM export_jobs AS one WHERE id = job.id);
+    scheduled scheduled_jobs := jsonb_populate_record(NULL::scheduled_jobs, job_json -> 'scheduled');
 BEGIN
-    IF job.publish_intended_at IS NULL AND (known.publish_intended_at IS NOT NULL OR known.delivery_forgotten) THEN
+    IF job.publish_intended_at IS NULL
+       AND (existing.publish_intended_at IS NOT NULL OR existing.delivery_forgotten)
+    THEN
+        -- The journal's copy, made for a related job, is older than what the database knows.
         RETURN;
-    ELSIF known.delivery_forgotten THEN
+    ELSIF existing.delivery_forgotten THEN
         -- A person has learned from the partner that the file is there.
         SELECT 'Completed', NULL INTO job.status, job.failure_reason;
     ELSIF job.status IN ('Delivering', 'OutcomeUnknown')
-       AND known.status IN ('Completed', 'Failed')
-       AND known.attempt_id = job.attempt_id
+       AND existing.status IN ('Completed', 'Failed')
+       AND existing.attempt_id = job.attempt_id
     THEN
-        SELECT known.status, known.failure_reason INTO job.status, job.failure_reason;
+        -- The backup or an earlier line already has the outcome of this attempt.
+        SELECT existing.status, existing.failure_reason INTO job.status, job.failure_reason;
     ELSIF job.status = 'Delivering' THEN
         job.status := 'OutcomeUnknown';
     ELSIF job.status = 'Running' THEN
         SELECT 'Queued', NULL, NULL, NULL INTO job.status, job.attempt_id, job.claimed_by, job.stop_request_id;
     END IF;
+    -- The job is marked as correct in the database's present history (sql/history/lost_commits.sql), and has no lease.
     SELECT system, timeline, NULL
     INTO job.known_system, job.known_timeline, job.lease_expires_at
     FROM database_history();
+    -- `standing_orders` has the settings for automatic retry. The row that created this job may be lost, and its id
+    -- used again since.
     job.standing_order_id := (
         SELECT id FROM standing_orders WHERE id = job.standing_order_id AND recorded_at < job.created_at
     );
+    -- `restore_files` sets `upload_id` once the upload exists.
     INSERT INTO deliveries
     SELECT *
-    FROM jsonb_populate_record(NULL::deliveries, (written -> 'delivery') - 'upload_id' - 'deadline_missed')
+    FROM jsonb_populate_record(NULL::deliveries, (job_json -> 'delivery') - 'upload_id' - 'deadline_missed')
     ON CONFLICT DO NOTHING;
     -- The run's plan is restored too. It may have more pieces than the journals restore, and the run then builds the
     -- missing ones again.
     UPDATE deliveries AS run
-    SET (last_piece, planned_pieces, pieces_built_at) = (was.last_piece, was.planned_pieces, was.pieces_built_at)
-    FROM jsonb_populate_record(NULL::deliveries, written -> 'delivery') AS was
+    SET (last_piece, planned_pieces, pieces_built_at)
+        = (journaled.last_piece, journaled.planned_pieces, journaled.pieces_built_at)
+    FROM jsonb_populate_record(NULL::deliveries, job_json -> 'delivery') AS journaled
     WHERE run.tenant_id = job.tenant_id
       AND run.delivery_key = job.delivery_key
-      AND was.last_piece > coalesce(run.last_piece, 0);
+      AND journaled.last_piece > coalesce(run.last_piece, 0);
     INSERT INTO export_jobs
     SELECT job.*
     ON CONFLICT (id) DO UPDATE
@@ -11273,11 +12240,11 @@ BEGIN
     );
     INSERT INTO cancellation_requests
     SELECT *
-    FROM jsonb_populate_recordset(NULL::cancellation_requests, written -> 'cancellations')
+    FROM jsonb_populate_recordset(NULL::cancellation_requests, job_json -> 'cancellations')
     ON CONFLICT DO NOTHING;
     INSERT INTO export_attempt_events (job_id, attempt_id, kind, version, worker_id, observed_by, detail, recorded_at)
     SELECT job.id, job.attempt_id, kind, version, worker_id, observed_by, detail, recorded_at
-    FROM jsonb_populate_recordset(NULL::export_attempt_events, written -> 'events') AS event
+    FROM jsonb_populate_recordset(NULL::export_attempt_events, job_json -> 'events') AS event
     WHERE job.attempt_id IS NOT NULL
       AND NOT EXISTS (
           SELECT FROM export_attempt_events
@@ -11286,28 +12253,32 @@ BEGIN
     ON CONFLICT DO NOTHING;
     INSERT INTO idempotency_keys
     SELECT *
-    FROM jsonb_populate_recordset(NULL::idempotency_keys, written -> 'requests')
+    FROM jsonb_populate_recordset(NULL::idempotency_keys, job_json -> 'requests')
     ON CONFLICT DO NOTHING;
+    -- A partner's API may have replied with ids, by which its answers name this delivery.
     PERFORM keep_reply_fields(job.id, job.attempt_id, detail -> 'api') FROM export_attempt_events
     WHERE job_id = job.id AND attempt_id = job.attempt_id AND detail ? 'api';
+    -- In the backup, the job may still be waiting for its final name to become free.
     DELETE FROM name_waits WHERE job_id = job.id;
-    PERFORM restore_turn(jsonb_populate_record(NULL::turns, written -> 'turn')) WHERE written ->> 'turn' IS NOT NULL;
-    PERFORM restore_files(job, written);
-    IF bound.job_id IS NOT NULL THEN
-        bound.chain := restore_period(job, bound, written -> 'schedule');
-        INSERT INTO scheduled_jobs SELECT bound.* ON CONFLICT DO NOTHING;
+    PERFORM restore_order_position(jsonb_populate_record(NULL::turns, job_json -> 'turn'))
+    WHERE job_json ->> 'turn' IS NOT NULL;
+    PERFORM restore_files(job, job_json);
+    IF scheduled.job_id IS NOT NULL THEN
+        scheduled.chain := restore_period(job, scheduled, job_json -> 'schedule');
+        INSERT INTO scheduled_jobs SELECT scheduled.* ON CONFLICT DO NOTHING;
     END IF;
     IF job.status = 'OutcomeUnknown' THEN
         INSERT INTO export_attempt_events (job_id, attempt_id, kind, observed_by, detail)
         SELECT job.id, job.attempt_id, 'ResolvedByRecovery', 'database recover',
                '{"outcome": "OutcomeUnknown", "from_journal": true}'
-        WHERE written #>> '{job,status}' = 'Delivering'
+        WHERE job_json #>> '{job,status}' = 'Delivering'
         ON CONFLICT DO NOTHING;
         INSERT INTO looks (job_id, attempt_id, purpose, next_at)
         VALUES (job.id, job.attempt_id, 'outcome', clock_timestamp())
         ON CONFLICT DO NOTHING;
     END IF;
-    IF job.status IS DISTINCT FROM known.status THEN
+    IF job.status IS DISTINCT FROM existing.status THEN
+        -- The triggers are disabled, so the event is written and the ledger updated here.
         PERFORM announce_state(job);
         PERFORM review_row_batch(batch_id, false) FROM rows_in_file_of(job);
     END IF;
@@ -11321,31 +12292,37 @@ CREATE OR REPLACE FUNCTION restore_delivery(line journal_lines) RETURNS void LAN
 DECLARE
     entry jsonb := line.content;
     outcome jsonb := (SELECT content FROM journal_lines WHERE attempt_id = line.attempt_id AND part = 'outcome');
-    first export_jobs := jsonb_populate_record(
+    -- The job that a request or schedule created: the set, run or original of the published job, or else that job
+    -- itself.
+    first_job export_jobs := jsonb_populate_record(
         NULL::export_jobs, coalesce(entry #> '{relatives,0,job}', entry #> '{own,job}')
     );
     repeated export_jobs;
-    own export_jobs;
+    published export_jobs;
 BEGIN
-    IF NOT EXISTS (SELECT FROM destinations WHERE id = first.destination_id) THEN
+    IF NOT EXISTS (SELECT FROM destinations WHERE id = first_job.destination_id) THEN
         RAISE EXCEPTION 'its destination is newer than the backup; start a host that serves it' USING ERRCODE = 'WB030';
     END IF;
     -- A client may have repeated its request in recovery mode, and so created another job with this delivery key. If
     -- that job is for the same delivery, the delivery is restored under its id, which is the one that the client has.
     SELECT * INTO repeated
     FROM export_jobs
-    WHERE tenant_id = first.tenant_id
-      AND delivery_key = first.delivery_key
+    WHERE tenant_id = first_job.tenant_id
+      AND delivery_key = first_job.delivery_key
       AND replaces_job_id IS NULL
-      AND id <> first.id;
+      AND id <> first_job.id;
     IF FOUND THEN
-        IF (repeated.destination_id, repeated.scope) <> (first.destination_id, first.scope) AND first.version = 1
-           OR (repeated.attempt_count > 0 AND repeated.created_at <> first.created_at)
+        -- It is not the same delivery if its destination or scope differs although the lost job was never edited
+        -- (version 1), or if it has another uploaded file. Nor can it be taken over once it has run. An equal
+        -- `created_at` shows that its attempts came from an earlier line of this delivery.
+        IF (repeated.destination_id, repeated.scope) <> (first_job.destination_id, first_job.scope)
+               AND first_job.version = 1
+           OR (repeated.attempt_count > 0 AND repeated.created_at <> first_job.created_at)
            OR EXISTS (
                SELECT FROM deliveries
                JOIN uploads ON id = upload_id
-               WHERE tenant_id = first.tenant_id
-                 AND delivery_key = first.delivery_key
+               WHERE tenant_id = first_job.tenant_id
+                 AND delivery_key = first_job.delivery_key
                  AND NOT coalesce(entry #> '{own,uploads}', '[]') @> jsonb_build_array(
                      jsonb_build_object('sha256', sha256)
                  )
@@ -11353,45 +12330,52 @@ BEGIN
         THEN
             RAISE EXCEPTION 'another job has got its key since the restore' USING ERRCODE = 'WB030';
         END IF;
-        entry := replace(entry::text, first.id::text, repeated.id::text)::jsonb;
+        entry := replace(entry::text, first_job.id::text, repeated.id::text)::jsonb;
     END IF;
-    -- A repeated request may also have created a job with another delivery key, which would send the file again.
+    -- A repeated request may also have created a job with another delivery key, which would send the file again. It is
+    -- found by the request's idempotency key, whose `answer` is the stored response.
     SELECT job.* INTO repeated
     FROM jsonb_populate_recordset(
         NULL::idempotency_keys, coalesce(entry #> '{relatives,0,requests}', entry #> '{own,requests}')
     ) AS lost
     JOIN idempotency_keys AS again USING (tenant_id, key)
     JOIN export_jobs AS job ON job.id = (again.answer ->> 'job')::uuid
-    WHERE job.delivery_key <> first.delivery_key AND job.status = 'Queued';
+    WHERE job.delivery_key <> first_job.delivery_key AND job.status = 'Queued';
     IF FOUND THEN
         RAISE EXCEPTION 'its request was repeated since the restore; settle the job % as delivered, and repeat this',
             repeated.id
             USING ERRCODE = 'WB030';
     END IF;
-    own := jsonb_populate_record(NULL::export_jobs, (entry #> '{own,job}') || coalesce(outcome, '{}'));
-    own.publish_intended_at := line.fenced_at;
+    published := jsonb_populate_record(NULL::export_jobs, (entry #> '{own,job}') || coalesce(outcome, '{}'));
+    published.publish_intended_at := line.fenced_at;
     -- All members of a set are created together, and are restored from the entry of its first file.
     IF (entry #>> '{own,delivery,position_in_set}')::integer > 1
-       AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = own.member_of AND delivery_key = own.delivery_key)
+       AND NOT EXISTS (
+           SELECT FROM export_jobs WHERE member_of = published.member_of AND delivery_key = published.delivery_key
+       )
     THEN
         RAISE EXCEPTION 'no journal has the first file of its set' USING ERRCODE = 'WB030';
     END IF;
     PERFORM restore_job(relative) FROM jsonb_array_elements(entry -> 'relatives') AS relative;
     PERFORM restore_job(
         (entry -> 'own') || jsonb_build_object(
-            'job', own,
+            'job', published,
             'events', (entry #> '{own,events}') || jsonb_build_object(
                 'kind', 'PublishIntended',
-                'worker_id', own.claimed_by,
+                'worker_id', published.claimed_by,
                 'detail', entry -> 'fence',
                 'recorded_at', line.fenced_at
             ) || coalesce(outcome -> 'events', '[]')
         )
     );
+    -- `looks_until` is the time until which the host was going to check for the partner's acknowledgment.
     INSERT INTO looks (job_id, attempt_id, purpose, next_at, until)
-    SELECT own.id, own.attempt_id, 'acknowledgment', clock_timestamp(), (outcome ->> 'looks_until')::timestamptz
+    SELECT published.id, published.attempt_id, 'acknowledgment', clock_timestamp(),
+           (outcome ->> 'looks_until')::timestamptz
     WHERE outcome ->> 'looks_until' IS NOT NULL ON CONFLICT DO NOTHING;
-    UPDATE journal_lines SET is_returned = true, job_id = own.id, lacks_rows = NOT restore_rows(own, entry -> 'batches')
+    -- `is_returned` marks the line as restored, and `lacks_rows` says that a ledger is still incomplete.
+    UPDATE journal_lines
+    SET is_returned = true, job_id = published.id, lacks_rows = NOT restore_rows(published, entry -> 'batches')
     WHERE attempt_id = line.attempt_id AND part = 'publish';
 END $$;
 REVOKE ALL ON FUNCTION restore_delivery FROM PUBLIC;
@@ -11399,7 +12383,7 @@ COMMENT ON FUNCTION restore_delivery IS
     'Restores one publish from its journal line, with the related jobs and the ledger''s rows. The job gets the '
     'outcome that its host recorded, if the journal has one.';
 
-CREATE OR REPLACE FUNCTION restore_entries(own row_batches, content jsonb) RETURNS void
+CREATE OR REPLACE FUNCTION restore_entries(into_batch row_batches, content jsonb) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     keys uuid[];
@@ -11408,15 +12392,17 @@ DECLARE
     labels bytea := decode(content ->> 'labels', 'base64');
     newest_batch bigint := (SELECT max(id) FROM row_batches);
 BEGIN
+    -- Rows that the batch already has are left out. `place` is a row's position in the batch.
     SELECT array_agg(key), array_agg(digest), array_agg(place)
     INTO keys, digests, places
     FROM journaled_rows(content) AS one
-    WHERE (SELECT true FROM entries_of_row(one.key) WHERE batch_id + 0 = own.id LIMIT 1) IS NULL;
+    WHERE (SELECT true FROM entries_of_row(one.key) WHERE batch_id + 0 = into_batch.id LIMIT 1) IS NULL;
     -- A delivered row is sent again only by a person's decision, or under `changes` if its values differ. So if this
     -- file repeats rows that had already arrived, a person must have asked for that, and the decision is recorded
     -- again.
     PERFORM mark_rows_to_send_again(
-        own.record_id, array_agg(key), 'a person before the restore', 'A journal shows that these rows were sent again.'
+        into_batch.record_id, array_agg(key), 'a person before the restore',
+        'A journal shows that these rows were sent again.'
     )
     FROM (
         SELECT array_agg(key) AS sent_keys, array_agg(position) AS positions, batch_id,
@@ -11425,11 +12411,11 @@ BEGIN
                    SELECT arrived_rows(earlier)
                    FROM row_batches AS earlier
                    WHERE id = batch_id
-                     AND began_at < own.began_at
+                     AND began_at < into_batch.began_at
                      AND id NOT IN (
                          SELECT same.id
                          FROM export_jobs AS job, batches_of_delivery(tenant_id, delivery_key) AS same
-                         WHERE job.id = own.job_id
+                         WHERE job.id = into_batch.job_id
                      )
                ) AS arrived
         FROM unnest(keys, digests) AS one (key, digest),
@@ -11438,36 +12424,42 @@ BEGIN
                  FROM row_entries
                  WHERE key = one.key
                    AND is_current
-                   AND (own.send = 'once' OR (own.send = 'changes' AND digest = one.digest))
+                   AND (into_batch.send = 'once' OR (into_batch.send = 'changes' AND digest = one.digest))
                  LIMIT 1
              ) AS entry
-        WHERE own.kind <> 'skip'
+        WHERE into_batch.kind <> 'skip'
         GROUP BY batch_id
     ) AS sent_in, unnest(sent_keys, positions) AS sent (key, place)
     WHERE place <@ arrived
        -- The restore may also have lost the proof that the earlier file arrived.
        OR (batch_id, key) IN (
            SELECT earlier.id, resent.key
-           FROM journal_lines AS line, jsonb_populate_record(NULL::audit, line.content -> 'entry') AS noted,
-                jsonb_populate_record(NULL::row_batches, line.content #> '{write_off,batch}') AS was,
+           FROM journal_lines AS line, jsonb_populate_record(NULL::audit, line.content -> 'entry') AS audit_entry,
+                jsonb_populate_record(NULL::row_batches, line.content #> '{write_off,batch}') AS lost_batch,
                 row_batches AS earlier, journaled_rows(line.content -> 'write_off') AS resent
            WHERE line.part = 'request'
-             AND noted.action = 'resend_rows'
-             AND noted.recorded_at BETWEEN last_acceptance() AND own.built_at
-             AND (earlier.job_id, earlier.began_at, earlier.record_id) = (was.job_id, was.began_at, own.record_id)
+             AND audit_entry.action = 'resend_rows'
+             AND audit_entry.recorded_at BETWEEN last_acceptance() AND into_batch.built_at
+             AND (earlier.job_id, earlier.began_at, earlier.record_id)
+                 = (lost_batch.job_id, lost_batch.began_at, into_batch.record_id)
        )
     GROUP BY batch_id;
     -- That decision was made before this file was built, so it is backdated. With the time of the recovery, the second
     -- copy of the rows would look like an accidental duplicate.
-    UPDATE row_batches SET built_at = own.began_at
-    WHERE id > newest_batch AND kind = 'release' AND record_id + 0 = own.record_id;
-    WITH passed AS (UPDATE row_entries SET is_current = false WHERE key = ANY (keys) AND is_current RETURNING batch_id)
-    UPDATE row_batches SET was_passed = true WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM passed));
+    UPDATE row_batches SET built_at = into_batch.began_at
+    WHERE id > newest_batch AND kind = 'release' AND record_id + 0 = into_batch.record_id;
+    -- `was_passed` marks a batch of which a later batch has taken a row.
+    WITH superseded AS (
+        UPDATE row_entries SET is_current = false WHERE key = ANY (keys) AND is_current RETURNING batch_id
+    )
+    UPDATE row_batches SET was_passed = true WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM superseded));
     INSERT INTO row_entries (key, digest, batch_id, position)
-    SELECT key, digest, own.id, place
+    SELECT key, digest, into_batch.id, place
     FROM unnest(keys, digests, places) AS one (key, digest, place);
+    -- The keys and the amounts are joined by grouping them on their position, so a row needs both halves. An amount is
+    -- [position, amount, currency].
     INSERT INTO row_amounts (batch_id, position, key, amount, currency)
-    SELECT own.id, place, min(key::text)::uuid, min(amount), min(currency)
+    SELECT into_batch.id, place, min(key::text)::uuid, min(amount), min(currency)
     FROM (
         SELECT place, key, NULL AS amount, NULL AS currency
         FROM unnest(places, keys) AS one (place, key)
@@ -11479,23 +12471,26 @@ BEGIN
     GROUP BY place
     HAVING count(*) = 2
     ON CONFLICT DO NOTHING;
+    -- A label takes 32 bytes, in the layout that `journal_rows` describes.
     INSERT INTO row_labels (batch_id, label, file, position, member)
-    SELECT own.id, left(hex, 32)::uuid, ('x' || substr(hex, 33, 16))::bit(64)::bigint,
+    SELECT into_batch.id, left(hex, 32)::uuid, ('x' || substr(hex, 33, 16))::bit(64)::bigint,
            ('x' || substr(hex, 49, 8))::bit(32)::integer, ('x' || right(hex, 8))::bit(32)::integer
     FROM generate_series(1, length(labels), 32) AS start, encode(substr(labels, start, 32), 'hex') AS hex
     ON CONFLICT DO NOTHING;
-    PERFORM end_withdrawals(own.record_id, keys);
+    PERFORM end_withdrawals(into_batch.record_id, keys);
+    -- These rows went into the batch, so whatever blocked them in the backup no longer applied. `due` is the reason of
+    -- an owed row that nothing blocks.
     UPDATE row_debts SET why = 'due' WHERE key = ANY (keys);
-    PERFORM mark_owed_rows_seen(own, keys, digests) WHERE FOUND;
+    PERFORM mark_owed_rows_seen(into_batch, keys, digests) WHERE FOUND;
 END $$;
 REVOKE ALL ON FUNCTION restore_entries FROM PUBLIC;
 COMMENT ON FUNCTION restore_entries IS
-    'Adds one part of a journal''s rows to the batch "own", with their amounts and labels. The new entries become the '
-    'current ones, even if another batch has these rows in the backup.';
+    'Adds one part of a journal''s rows to a batch, with their amounts and labels. The new entries become the current '
+    'ones, even if another batch has these rows in the backup.';
 
-CREATE OR REPLACE FUNCTION restore_ledger(destination uuid, written jsonb) RETURNS row_records LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION restore_ledger(destination uuid, ledger_json jsonb) RETURNS row_records LANGUAGE plpgsql AS $$
 DECLARE
-    was row_records := jsonb_populate_record(NULL::row_records, written);
+    journaled row_records := jsonb_populate_record(NULL::row_records, ledger_json);
     ledger row_records;
 BEGIN
     -- `secret` is the key with which a ledger computes its digests. A ledger that is newer than the backup was created
@@ -11504,18 +12499,22 @@ BEGIN
     FROM row_records AS one
     WHERE destination_id = destination
       AND (
-          secret = was.secret
+          secret = journaled.secret
           OR (
-              (query, row_key) = (was.query, was.row_key)
+              (query, row_key) = (journaled.query, journaled.row_key)
               AND NOT EXISTS (SELECT FROM row_batches WHERE record_id = one.id)
           )
       )
-    ORDER BY secret = was.secret DESC LIMIT 1;
+    ORDER BY secret = journaled.secret DESC LIMIT 1;
+    -- `question` is what a person must confirm before the ledger is used. The publish shows that nothing was open then,
+    -- so it is cleared, except for `takeover`, which asks whether this destination replaces another one.
+    -- `checked_since` is how far back a balance can trust the ledger.
     UPDATE row_records
     SET (secret, receiver, sources, key_type, checked_since, scopes_past_purge, lacks_earlier_files, question) = (
-        was.secret, was.receiver, was.sources, was.key_type,
-        greatest(was.checked_since, CASE WHEN secret = was.secret THEN checked_since END), was.scopes_past_purge,
-        was.lacks_earlier_files, CASE WHEN question = 'takeover' THEN question END
+        journaled.secret, journaled.receiver, journaled.sources, journaled.key_type,
+        greatest(journaled.checked_since, CASE WHEN secret = journaled.secret THEN checked_since END),
+        journaled.scopes_past_purge,
+        journaled.lacks_earlier_files, CASE WHEN question = 'takeover' THEN question END
     )
     WHERE id = ledger.id;
     RETURN ledger;
@@ -11525,84 +12524,91 @@ COMMENT ON FUNCTION restore_ledger IS
     'Finds the ledger that a journal entry describes, and gives it the secret and state that it had then. Returns its '
     'row as it was before this update, or null if there is no such ledger.';
 
-CREATE OR REPLACE FUNCTION restore_batch(job export_jobs, written jsonb) RETURNS integer LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION restore_batch(job export_jobs, batch_json jsonb) RETURNS integer LANGUAGE plpgsql AS $$
 DECLARE
-    taken row_batches := jsonb_populate_record(NULL::row_batches, written -> 'batch');
-    parts text[] := ARRAY(SELECT jsonb_array_elements_text(written -> 'parts'));
-    ledger row_records := restore_ledger(job.destination_id, written -> 'record');
-    own row_batches;
+    lost_batch row_batches := jsonb_populate_record(NULL::row_batches, batch_json -> 'batch');
+    parts text[] := ARRAY(SELECT jsonb_array_elements_text(batch_json -> 'parts'));
+    ledger row_records := restore_ledger(job.destination_id, batch_json -> 'record');
+    restored row_batches;
     keys uuid[];
 BEGIN
     IF ledger.id IS NULL THEN
         RETURN NULL;
     END IF;
-    SELECT * INTO own
+    SELECT * INTO restored
     FROM row_batches
-    WHERE job_id = taken.job_id
-      AND attempt_id = taken.attempt_id
+    WHERE job_id = lost_batch.job_id
+      AND attempt_id = lost_batch.attempt_id
       AND record_id = ledger.id
-      AND began_at = taken.began_at;
+      AND began_at = lost_batch.began_at;
     IF NOT FOUND THEN
         INSERT INTO row_batches (
             record_id, kind, job_id, attempt_id, send, began_at, scope_digest, since, counts_debts, period_end, max_rows
         )
         VALUES (
-            ledger.id, 'file', taken.job_id, taken.attempt_id, taken.send, taken.began_at, taken.scope_digest,
-            taken.since, taken.counts_debts, taken.period_end, taken.max_rows
+            ledger.id, 'file', lost_batch.job_id, lost_batch.attempt_id, lost_batch.send, lost_batch.began_at,
+            lost_batch.scope_digest, lost_batch.since, lost_batch.counts_debts, lost_batch.period_end,
+            lost_batch.max_rows
         )
-        RETURNING * INTO own;
+        RETURNING * INTO restored;
     END IF;
-    IF own.built_at IS NULL THEN
+    IF restored.built_at IS NULL THEN
         -- The backup may have been made in the middle of the build, so any rows that the batch already has are removed.
-        WITH begun AS (DELETE FROM row_entries WHERE batch_id = own.id RETURNING key)
+        WITH begun AS (DELETE FROM row_entries WHERE batch_id = restored.id RETURNING key)
         SELECT array_agg(key)
         INTO keys
         FROM begun;
-        DELETE FROM row_amounts WHERE batch_id = own.id;
-        PERFORM choose_current(keys), link_owed_rows(ledger.id, keys);
-        -- `covers_until` stays null, so the watermark remains where it was in the backup. The next query then also
-        -- finds the rows of lost files that were never sent.
+        DELETE FROM row_amounts WHERE batch_id = restored.id;
+        -- Each removed row counts as sent by its previous entry again, if it has one.
+        PERFORM choose_current_entries(keys), link_owed_rows(ledger.id, keys);
+        -- `covers_until` is the time to which a batch advances the watermark. It stays null, so the watermark remains
+        -- where it was in the backup. The next query then also finds the rows of lost files that were never sent.
+        -- `has_debts` means that the batch may have owed rows, and `rows_dropped` counts rows that the builder got but
+        -- did not report.
         UPDATE row_batches
         SET (
             covers_until, built_at, rows_read, rows_taken, rows_deferred, rows_left, rows_dropped, has_debts,
             source_time, is_whole, latest_creation
         ) = (
-            NULL, taken.built_at, taken.rows_read, taken.rows_taken, taken.rows_deferred, taken.rows_left,
-            taken.rows_dropped, has_debts OR taken.rows_dropped > 0, taken.source_time, taken.is_whole,
-            taken.latest_creation
+            NULL, lost_batch.built_at, lost_batch.rows_read, lost_batch.rows_taken, lost_batch.rows_deferred,
+            lost_batch.rows_left, lost_batch.rows_dropped, has_debts OR lost_batch.rows_dropped > 0,
+            lost_batch.source_time, lost_batch.is_whole, lost_batch.latest_creation
         )
-        WHERE id = own.id
-        RETURNING * INTO own;
-        PERFORM add_owed_rows(own, array_agg((owed ->> 0)::uuid), array_agg((owed ->> 1)::bigint), why)
-        FROM jsonb_array_elements(written -> 'debts') AS owed,
+        WHERE id = restored.id
+        RETURNING * INTO restored;
+        PERFORM add_owed_rows(restored, array_agg((owed ->> 0)::uuid), array_agg((owed ->> 1)::bigint), why)
+        FROM jsonb_array_elements(batch_json -> 'debts') AS owed,
              -- A build fails if all of its rows are invalid, unless they are already known to be invalid. So the code
              -- `bad`, which means invalid, is kept, and all other owed rows become `due`.
              CAST(CASE owed ->> 2 WHEN 'bad' THEN 'bad' ELSE 'due' END AS text) AS why
         GROUP BY why;
     END IF;
+    -- `row_files` says which rows are in which kept file.
     INSERT INTO row_files
-    SELECT upload_id, own.id, positions
-    FROM jsonb_populate_recordset(NULL::row_files, written -> 'files')
+    SELECT upload_id, restored.id, positions
+    FROM jsonb_populate_recordset(NULL::row_files, batch_json -> 'files')
     WHERE EXISTS (SELECT FROM uploads WHERE id = upload_id)
     ON CONFLICT DO NOTHING;
-    PERFORM restore_entries(own, content) FROM journal_lines WHERE attempt_id = job.attempt_id AND part = ANY (parts);
+    PERFORM restore_entries(restored, content) FROM journal_lines
+    WHERE attempt_id = job.attempt_id AND part = ANY (parts);
     RETURN CASE
+        -- The ledger is complete only if every part was imported.
         WHEN cardinality(parts) = (
             SELECT count(*) FROM journal_lines WHERE attempt_id = job.attempt_id AND part = ANY (parts)
         )
         -- The ledger must also have the last skip or write-off that it had at the publish. The journals may lack one,
         -- and those of 0.4.0 have none.
         AND (
-            written ->> 'last_skip' IS NULL
+            batch_json ->> 'last_skip' IS NULL
             OR EXISTS (
                 SELECT FROM row_batches
-                WHERE record_id = ledger.id AND kind = 'skip' AND built_at >= (written ->> 'last_skip')::timestamptz
+                WHERE record_id = ledger.id AND kind = 'skip' AND built_at >= (batch_json ->> 'last_skip')::timestamptz
             )
         )
         -- If this journal was imported after a later file was recorded, an older version of a row may just have
         -- replaced a newer one.
         AND NOT (
-            own.send = 'changes'
+            restored.send = 'changes'
             AND EXISTS (
                 SELECT FROM row_batches
                 WHERE record_id = ledger.id
@@ -11620,14 +12626,17 @@ COMMENT ON FUNCTION restore_batch IS
 
 CREATE OR REPLACE FUNCTION restore_rows(job export_jobs, batches jsonb) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-    whole integer[] := ARRAY(SELECT restore_batch(job, written) FROM jsonb_array_elements(batches) AS written);
+    complete_ledgers integer[] := ARRAY(
+        SELECT restore_batch(job, batch_json) FROM jsonb_array_elements(batches) AS batch_json
+    );
 BEGIN
+    -- A resend has no rows of its own, and a ledger with `send = "all"` filters nothing out, so neither can lack any.
     RETURN job.resends IS NOT NULL
         OR ARRAY(
             SELECT id
             FROM row_records
             WHERE destination_id = job.destination_id AND retired_at IS NULL AND send <> 'all'
-        ) <@ whole;
+        ) <@ complete_ledgers;
 END $$;
 REVOKE ALL ON FUNCTION restore_rows FROM PUBLIC;
 COMMENT ON FUNCTION restore_rows IS
@@ -11636,24 +12645,24 @@ COMMENT ON FUNCTION restore_rows IS
 
 CREATE OR REPLACE FUNCTION restore_rest_of_set(of_set uuid) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    closed export_jobs;
+    delivered export_jobs;
 BEGIN
     -- One approval covers all files.
     UPDATE kept_files AS kept
     SET (approved_by, approved_at, approved_by_second_person, token_issued_by)
-        = (whole.approved_by, whole.approved_at, whole.approved_by_second_person, whole.token_issued_by)
+        = (approved.approved_by, approved.approved_at, approved.approved_by_second_person, approved.token_issued_by)
     FROM (
         SELECT one.*
         FROM export_jobs AS member
         JOIN kept_files AS one ON job_id = id
         WHERE (member_of = of_set OR id = of_set) AND replaces_job_id IS NULL AND approved_by IS NOT NULL
         ORDER BY approved_at LIMIT 1
-    ) AS whole
+    ) AS approved
     WHERE kept.approved_by IS NULL
       AND kept.job_id = ANY (ARRAY(SELECT id FROM members_of(of_set)));
     -- A file of a set is sent only after all files before it are delivered, so a restored publish proves that they
-    -- were.
-    FOR closed IN
+    -- were. `place` is a file's position in the set.
+    FOR delivered IN
         WITH file AS (SELECT * FROM jobs_of_set(of_set))
         UPDATE export_jobs
         SET status = 'Completed', delivery_forgotten = true, lease_expires_at = NULL, failure_reason = NULL
@@ -11670,8 +12679,9 @@ BEGIN
           ))
         RETURNING *
     LOOP
-        PERFORM announce_state(closed);
-        PERFORM review_row_batch(batch_id, false) FROM rows_in_file_of(closed);
+        -- The triggers on jobs are disabled during a recovery, so the event is written and the ledger updated here.
+        PERFORM announce_state(delivered);
+        PERFORM review_row_batch(batch_id, false) FROM rows_in_file_of(delivered);
     END LOOP;
 END $$;
 REVOKE ALL ON FUNCTION restore_rest_of_set FROM PUBLIC;
@@ -11679,24 +12689,27 @@ COMMENT ON FUNCTION restore_rest_of_set IS
     'Copies a restored approval to all files of a set, and records the files that come before a restored file as '
     'delivered.';
 
-CREATE OR REPLACE FUNCTION journal_write_off(noted jsonb) RETURNS jsonb LANGUAGE sql STABLE AS $$
+CREATE OR REPLACE FUNCTION journal_write_off(audit_detail jsonb) RETURNS jsonb LANGUAGE sql STABLE AS $$
     SELECT jsonb_build_object(
         'batch', batch,
         'record', ledger,
         'rows', coalesce(packed_rows(batch.id, lower(positions) >> 14, positions), '')
     )
     FROM row_batches AS batch
-    JOIN row_records AS ledger ON ledger.id = record_id, CAST(noted ->> 'positions' AS int4multirange) AS positions
-    WHERE batch.id = (noted ->> 'batch')::bigint
+    JOIN row_records AS ledger ON ledger.id = record_id,
+         CAST(audit_detail ->> 'positions' AS int4multirange) AS positions
+    WHERE batch.id = (audit_detail ->> 'batch')::bigint
 $$;
 REVOKE ALL ON FUNCTION journal_write_off FROM PUBLIC;
 COMMENT ON FUNCTION journal_write_off IS
-    'Returns what a journal stores for an audit entry of note_write_off: the batch, its ledger and the packed rows. '
-    'noted is the detail of that entry.';
+    'Returns what a journal stores for an audit entry of audit_row_decision: the batch, its ledger (record) and the '
+    'packed rows. audit_detail has the id of the batch and the positions of the rows in it, which all lie in one '
+    'chunk of 16,384 (position >> 14).';
 
 CREATE OR REPLACE FUNCTION write_offs_await_journal(OUT is_awaited boolean, OUT has_worker boolean)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT
+        -- `audit_copied_to` is the last audit entry that a journal has dealt with. One journal is enough.
         EXISTS (SELECT FROM audit WHERE id > (SELECT max(audit_copied_to) FROM journals) AND action = 'write_off_rows'),
         EXISTS (
             SELECT FROM hosts
@@ -11714,20 +12727,21 @@ GRANT EXECUTE ON FUNCTION write_offs_await_journal TO waybill_api, waybill_worke
 CREATE OR REPLACE FUNCTION restore_write_off(line journal_lines) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     entry audit := jsonb_populate_record(NULL::audit, line.content -> 'entry');
-    written jsonb := line.content -> 'write_off';
-    was row_batches := jsonb_populate_record(NULL::row_batches, written -> 'batch');
-    known row_records := restore_ledger(entry.target::uuid, written -> 'record');
-    own row_batches;
+    rows_json jsonb := line.content -> 'write_off';
+    lost_batch row_batches := jsonb_populate_record(NULL::row_batches, rows_json -> 'batch');
+    -- The ledger in this database. The target of the audit entry is its destination.
+    known row_records := restore_ledger(entry.target::uuid, rows_json -> 'record');
+    skip_batch row_batches;
 BEGIN
     IF known.id IS NULL THEN
         RETURN;
     END IF;
     UPDATE journal_lines SET is_returned = true WHERE attempt_id = line.attempt_id;
     IF entry.action = 'resend_rows' THEN
-        -- This is repeated only for rows that were skipped or written off. A row that was delivered is sent again only
-        -- if a person repeats the request, because the partner may have accepted it since.
+        -- The decision is restored only for rows that were skipped or written off. A row that was delivered is sent
+        -- again only if a person repeats the request, because the partner may have accepted it since.
         PERFORM mark_rows_to_send_again(known.id, array_agg(key), entry.actor, entry.detail ->> 'reason')
-        FROM journaled_rows(written), batch_of_sent_row(key) AS sent_in
+        FROM journaled_rows(rows_json), batch_of_sent_row(key) AS sent_in
         WHERE sent_in.kind = 'skip' AND sent_in.began_at < entry.recorded_at
         HAVING count(*) > 0;
         RETURN;
@@ -11736,11 +12750,12 @@ BEGIN
         record_id, kind, decided_by, reason, send, began_at, built_at, is_open, rows_read, rows_taken, since,
         scope_digest
     )
-    SELECT known.id, 'skip', entry.actor, entry.detail ->> 'reason', was.send, entry.recorded_at, entry.recorded_at,
-           false, was.rows_read, count(*), was.since, was.scope_digest
-    FROM journaled_rows(written)
-    RETURNING * INTO own;
-    PERFORM restore_entries(own, written);
+    SELECT known.id, 'skip', entry.actor, entry.detail ->> 'reason', lost_batch.send,
+           entry.recorded_at, entry.recorded_at,
+           false, lost_batch.rows_read, count(*), lost_batch.since, lost_batch.scope_digest
+    FROM journaled_rows(rows_json)
+    RETURNING * INTO skip_batch;
+    PERFORM restore_entries(skip_batch, rows_json);
 END $$;
 REVOKE ALL ON FUNCTION restore_write_off FROM PUBLIC;
 COMMENT ON FUNCTION restore_write_off IS
@@ -11749,9 +12764,9 @@ COMMENT ON FUNCTION restore_write_off IS
 
 CREATE OR REPLACE FUNCTION restore_rows_to_send_again() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    rest record;
+    remaining record;
 BEGIN
-    FOR rest IN
+    FOR remaining IN
         -- `still_sent` means that the row counts as sent because of a batch from before the request, so no restored
         -- file has sent it again. If that holds for all rows of a request, a person can safely repeat it.
         WITH requested AS (
@@ -11765,10 +12780,10 @@ BEGIN
         SELECT record_id, actor, given, array_agg(DISTINCT key) AS keys FROM requested
         WHERE still_sent AND NOT can_be_repeated AND filters_sent_rows(record_id) GROUP BY record_id, actor, given
     LOOP
-        PERFORM mark_rows_to_send_again(rest.record_id, rest.keys, rest.actor, rest.given);
-        -- The partner may have accepted these rows since, so they wait for a person's decision.
-        UPDATE row_debts SET why = 'unsure' WHERE key = ANY (rest.keys);
-        PERFORM report_stuck_owed_rows(rest.record_id);
+        PERFORM mark_rows_to_send_again(remaining.record_id, remaining.keys, remaining.actor, remaining.given);
+        -- The partner may have accepted these rows since. `unsure` makes them wait for a person's decision.
+        UPDATE row_debts SET why = 'unsure' WHERE key = ANY (remaining.keys);
+        PERFORM report_stuck_owed_rows(remaining.record_id);
     END LOOP;
 END $$;
 REVOKE ALL ON FUNCTION restore_rows_to_send_again FROM PUBLIC;
@@ -11786,15 +12801,17 @@ BEGIN
           AND (
               needs_person
               OR read_at IS NULL
+              -- The retention time counts from when the answer was found in the partner's folder.
               OR listed_at + make_interval(
                   secs => coalesce(
                       (
                           -- Use the present setting of the reader that read the answer, or else the longest of any
                           -- reader. Without readers, use the setting stored with the answer.
-                          SELECT own ->> 'keep_seconds'
-                          FROM answer_readers_in(destinations.rules) AS own
-                          ORDER BY (outcome = 'read' AND reader_key(own) = reader_key(answer.rules)) IS TRUE DESC,
-                                   own -> 'keep_seconds' DESC LIMIT 1
+                          SELECT reader_settings ->> 'keep_seconds'
+                          FROM answer_readers_in(destinations.rules) AS reader_settings
+                          ORDER BY (outcome = 'read' AND reader_key(reader_settings) = reader_key(answer.rules))
+                                       IS TRUE DESC,
+                                   reader_settings -> 'keep_seconds' DESC LIMIT 1
                       ),
                       answer.rules ->> 'keep_seconds'
                   )::float8
@@ -11832,32 +12849,37 @@ COMMENT ON FUNCTION erase_answer_text IS
 CREATE OR REPLACE FUNCTION kept_file_is_needed(kept kept_files) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = kept.job_id);
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = kept.job_id);
 BEGIN
-    RETURN own.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
+    RETURN job.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
         -- The partner's server is still being checked, so the partner may yet refuse the file.
-        OR EXISTS (SELECT FROM looks WHERE job_id = own.id AND ended_at IS NULL)
+        OR EXISTS (SELECT FROM looks WHERE job_id = job.id AND ended_at IS NULL)
+        -- `main_delivery_key` is the delivery key of the job, or of its set. `dismissed` means given up, and
+        -- `rows_settled` that the file failed or was refused, but none of its rows is still owed.
         OR (
-            state_of_file(file_facts(own.tenant_id, owed_key(own))) NOT IN (
+            state_of_file(file_facts(job.tenant_id, main_delivery_key(job))) NOT IN (
                 'delivered', 'nothing_to_send', 'canceled', 'dismissed'
             )
-            AND (delivery_state(own.tenant_id, owed_key(own))).state <> 'rows_settled'
+            AND (delivery_state(job.tenant_id, main_delivery_key(job))).state <> 'rows_settled'
         );
 END $$;
 REVOKE ALL ON FUNCTION kept_file_is_needed FROM PUBLIC;
 COMMENT ON FUNCTION kept_file_is_needed IS
     'True while the delivery or set that a kept file belongs to is in progress, or needs attention.';
 
-CREATE OR REPLACE FUNCTION remove_kept_files(named uuid) RETURNS text
+CREATE OR REPLACE FUNCTION remove_kept_files(of_job uuid) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
+    -- The job that stands for the whole delivery: the set of a member, or the original of a replacement.
     original export_jobs := (
         SELECT one
         FROM export_jobs AS one
-        WHERE id = (SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs WHERE id = named)
+        WHERE id = (SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs WHERE id = of_job)
     );
     -- A resend shares the files of the first delivery, and only the first delivery refers to the uploaded file.
-    first export_jobs := (SELECT one FROM export_jobs AS one WHERE id = coalesce(original.resends, original.id));
+    first_delivery export_jobs := (
+        SELECT one FROM export_jobs AS one WHERE id = coalesce(original.resends, original.id)
+    );
     jobs uuid[] := ARRAY(
         SELECT id
         FROM export_jobs
@@ -11865,7 +12887,7 @@ DECLARE
         UNION
         SELECT id
         FROM export_jobs
-        WHERE tenant_id = original.tenant_id AND delivery_key IN (original.delivery_key, first.delivery_key)
+        WHERE tenant_id = original.tenant_id AND delivery_key IN (original.delivery_key, first_delivery.delivery_key)
     );
     stored uuid[];
 BEGIN
@@ -11882,7 +12904,7 @@ BEGIN
                       (
                           SELECT upload_id
                           FROM deliveries
-                          WHERE tenant_id = first.tenant_id AND delivery_key = first.delivery_key
+                          WHERE tenant_id = first_delivery.tenant_id AND delivery_key = first_delivery.delivery_key
                       )
                   ]
               )
@@ -11907,12 +12929,12 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION remove_kept_files FROM PUBLIC;
 COMMENT ON FUNCTION remove_kept_files IS
-    'Retires the kept files and the uploaded file of the delivery of the job "named", before their retention time '
-    'ends. The next sweep erases their content. Returns Removed, NotKept if there are no such files, Held in recovery '
-    'mode, or StillNeeded.';
+    'Retires the kept files and the uploaded file of a job''s delivery, before their retention time ends. The next '
+    'sweep erases their content. Returns Removed, NotKept if there are no such files, Held in recovery mode, or '
+    'StillNeeded.';
 GRANT EXECUTE ON FUNCTION remove_kept_files TO waybill_api;
 
-CREATE OR REPLACE FUNCTION upload_is_needed(upload uuid, keep interval) RETURNS boolean
+CREATE OR REPLACE FUNCTION upload_is_needed(upload uuid, keep_for interval) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN answer_is_needed(upload) OR coalesce((
@@ -11922,16 +12944,19 @@ BEGIN
                          OR EXISTS (SELECT FROM looks WHERE job_id = job.id AND ended_at IS NULL)) THEN true
             -- A person may yet correct the outcome to not delivered, and the replacement would need the file.
             WHEN bool_or(job.status = 'Completed')
-                THEN max(coalesce(job.publish_intended_at, job.created_at)) + keep > clock_timestamp()
-            ELSE bool_or(job.id = key.original_job_id
+                THEN max(coalesce(job.publish_intended_at, job.created_at)) + keep_for > clock_timestamp()
+            -- If the original job has failed, a retry needs the file. That does not apply to an occupied final name,
+            -- unless it is a reused name that an earlier file blocked. A job that was canceled, stopped or rejected has
+            -- no `failure_reason`, and needs nothing.
+            ELSE bool_or(job.id = delivery.original_job_id
                          AND (job.failure_reason <> 'FinalNameOccupied' OR EXISTS (SELECT FROM blocking_file(job)))) END
-        FROM deliveries AS key JOIN export_jobs AS job USING (tenant_id, delivery_key)
-        WHERE key.upload_id = upload), false);
+        FROM deliveries AS delivery JOIN export_jobs AS job USING (tenant_id, delivery_key)
+        WHERE delivery.upload_id = upload), false);
 END $$;
 REVOKE ALL ON FUNCTION upload_is_needed FROM PUBLIC;
 COMMENT ON FUNCTION upload_is_needed IS
     'True while an answer needs this upload, or the job that was created with it or a replacement may still need it. '
-    'keep is how long an uploaded file is kept after its delivery.';
+    'keep_for is how long an uploaded file is kept after its delivery.';
 
 CREATE OR REPLACE FUNCTION erase_upload(upload uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -11948,7 +12973,7 @@ COMMENT ON FUNCTION erase_upload IS
     'is not retired.';
 GRANT EXECUTE ON FUNCTION erase_upload TO waybill_recovery;
 
-CREATE OR REPLACE FUNCTION retire_uploads(keep interval, with_bucket boolean) RETURNS SETOF uploads
+CREATE OR REPLACE FUNCTION retire_uploads(keep_for interval, with_bucket boolean) RETURNS SETOF uploads
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
@@ -11965,13 +12990,18 @@ BEGIN
         ORDER BY review_at LIMIT 1000
         FOR UPDATE SKIP LOCKED
     );
+    -- Each of the three reasons to keep an upload gives a time for its next review, or null if it does not apply.
+    -- Without any, the upload is retired. It still gets a review, so that it is returned again if erasing it fails.
     UPDATE uploads
-    SET review_at = coalesce(CASE WHEN removed_at IS NULL THEN next.at END, clock_timestamp() + least(keep, '1 hour')),
+    SET review_at = coalesce(
+            CASE WHEN removed_at IS NULL THEN next.at END, clock_timestamp() + least(keep_for, '1 hour')
+        ),
         removed_at = coalesce(removed_at, CASE WHEN next.at IS NULL THEN clock_timestamp() END)
     FROM (
         SELECT upload,
                least(
-                   CASE WHEN upload_is_needed(upload, keep) THEN clock_timestamp() + least(keep, '1 hour') END,
+                   CASE WHEN upload_is_needed(upload, keep_for) THEN clock_timestamp() + least(keep_for, '1 hour') END,
+                   -- The destination's `keep_files` setting.
                    (SELECT until FROM kept_until(upload) AS until WHERE until > clock_timestamp()),
                    -- Most deliveries settle soon, so a young file is reviewed often.
                    (
@@ -11989,15 +13019,15 @@ END $$;
 REVOKE ALL ON FUNCTION retire_uploads FROM PUBLIC;
 COMMENT ON FUNCTION retire_uploads IS
     'Examines up to 1,000 uploads that are due for review, and retires those that nothing can need any more. Returns '
-    'the retired ones, whose content the caller erases. with_bucket includes uploads in a bucket. Does nothing in '
-    'recovery mode.';
+    'the retired ones, whose content the caller erases. keep_for is how long an uploaded file is kept after its '
+    'delivery, and with_bucket includes uploads in a bucket. Does nothing in recovery mode.';
 GRANT EXECUTE ON FUNCTION retire_uploads TO waybill_recovery;
 
 CREATE OR REPLACE FUNCTION files_without_value(files jsonb, job uuid, piece_value text) RETURNS jsonb LANGUAGE sql IMMUTABLE AS $$
     SELECT jsonb_agg(
         CASE
             WHEN entry ->> 'job' = job::text
-                THEN entry || jsonb_build_object('file', public.without_value(entry ->> 'file', piece_value))
+                THEN entry || jsonb_build_object('file', public.mask_piece_value(entry ->> 'file', piece_value))
             ELSE entry
         END
         ORDER BY place
@@ -12012,35 +13042,35 @@ CREATE OR REPLACE FUNCTION purge_piece_value(piece deliveries) RETURNS void LANG
 DECLARE
     value text := piece.piece_value;
     job export_jobs;
-    as_listed jsonb;
+    has_this_job jsonb;
 BEGIN
     FOR job IN SELECT * FROM export_jobs WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key LOOP
-        UPDATE file_references SET reference = without_value(reference, value)
+        UPDATE file_references SET reference = mask_piece_value(reference, value)
         WHERE destination_id = job.destination_id
           AND sha256 = (SELECT sha256 FROM kept_files JOIN uploads ON id = upload_id WHERE job_id = job.id);
-        UPDATE export_jobs SET expected_file_name = without_value(expected_file_name, value)
-        WHERE id = job.id AND expected_file_name <> without_value(expected_file_name, value);
-        UPDATE kept_files SET name = without_value(name, value) WHERE job_id = job.id;
+        UPDATE export_jobs SET expected_file_name = mask_piece_value(expected_file_name, value)
+        WHERE id = job.id AND expected_file_name <> mask_piece_value(expected_file_name, value);
+        UPDATE kept_files SET name = mask_piece_value(name, value) WHERE job_id = job.id;
         UPDATE final_name_uses SET directory = '', folded_name = name_digest(directory, folded_name)
         WHERE job_id = job.id;
-        UPDATE events SET detail = detail || jsonb_build_object('why', without_value(detail ->> 'why', value))
+        UPDATE events SET detail = detail || jsonb_build_object('why', mask_piece_value(detail ->> 'why', value))
         WHERE job_id = job.id AND type = 'job.contradicted';
         -- An incident stores the names of its files. They must be masked here, because that is impossible once the
         -- value is gone.
-        as_listed := jsonb_build_array(jsonb_build_object('job', job.id));
+        has_this_job := jsonb_build_array(jsonb_build_object('job', job.id));
         UPDATE events
         SET detail = jsonb_set(
             detail, '{incident,files}', files_without_value(detail #> '{incident,files}', job.id, value)
         )
-        WHERE type IN ('incident.opened', 'incident.closed') AND detail #> '{incident,files}' @> as_listed;
+        WHERE type IN ('incident.opened', 'incident.closed') AND detail #> '{incident,files}' @> has_this_job;
         UPDATE incidents
         SET announced = jsonb_set(announced, '{files}', files_without_value(announced -> 'files', job.id, value))
-        WHERE announced -> 'files' @> as_listed;
+        WHERE announced -> 'files' @> has_this_job;
         DELETE FROM quotes WHERE job_id = job.id AND kind IN ('name', 'stem', 'reference') AND strpos(quote, value) > 0;
     END LOOP;
     UPDATE final_names SET directory = '', folded_name = name_digest(directory, folded_name)
     WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key;
-    UPDATE problems SET why = without_value(why, value)
+    UPDATE problems SET why = mask_piece_value(why, value)
     WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key;
     UPDATE deliveries SET piece_value = NULL WHERE tenant_id = piece.tenant_id AND delivery_key = piece.delivery_key;
 END $$;
@@ -12048,62 +13078,66 @@ REVOKE ALL ON FUNCTION purge_piece_value FROM PUBLIC;
 COMMENT ON FUNCTION purge_piece_value IS
     'Masks or removes a piece''s value in all rows that remain after its history is purged.';
 
-CREATE OR REPLACE FUNCTION note_rereads(named bigint, keys uuid[]) RETURNS void
+CREATE OR REPLACE FUNCTION note_rereads(of_batch bigint, keys uuid[]) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    this_batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
 BEGIN
-    PERFORM FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
+    -- `purge_rows` takes this lock too, so it cannot remove a key while the key is being recorded.
+    PERFORM FROM row_records WHERE id = this_batch.record_id FOR NO KEY UPDATE;
     -- A time that is recent enough is not updated, so that most builds write nothing.
     INSERT INTO reread_rows (key, read_at)
-    SELECT DISTINCT one, own.began_at
+    SELECT DISTINCT one, this_batch.began_at
     FROM unnest(keys) AS one
     WHERE coalesce(
         (SELECT read_at FROM reread_rows WHERE key = one),
         (SELECT began_at FROM row_batches WHERE id = (SELECT batch_id FROM row_entries WHERE key = one AND is_current))
-    ) < own.reads_since
+    ) < this_batch.reads_since
     ON CONFLICT (key) DO UPDATE SET read_at = excluded.read_at;
 END $$;
 REVOKE ALL ON FUNCTION note_rereads FROM PUBLIC;
 COMMENT ON FUNCTION note_rereads IS
-    'Records that the build of the batch "named" has read these already sent rows again, within its usual lookback.';
+    'Records that the build of a batch has read these already sent rows again, within its usual lookback.';
 GRANT EXECUTE ON FUNCTION note_rereads TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION keys_needed_since(of_record integer) RETURNS timestamptz LANGUAGE sql STABLE AS $$
+CREATE OR REPLACE FUNCTION keys_needed_since(of_ledger integer) RETURNS timestamptz LANGUAGE sql STABLE AS $$
     SELECT coalesce(min(coalesce(reads_since, '-infinity')), '-infinity')
     FROM (
         SELECT DISTINCT ON (scope_digest) began_at, reads_since, max(began_at) OVER () AS latest
         FROM row_batches
-        WHERE record_id = of_record AND is_whole
+        WHERE record_id = of_ledger AND is_whole
         ORDER BY scope_digest, id DESC
     ) AS last_build
-    WHERE began_at >= latest - (SELECT keep_rows(of_record))
+    WHERE began_at >= latest - (SELECT keep_rows(of_ledger))
 $$;
 REVOKE ALL ON FUNCTION keys_needed_since FROM PUBLIC;
 COMMENT ON FUNCTION keys_needed_since IS
-    'Returns the time from which a purge must keep keys. A row that was last read before it is no longer returned by '
-    'the query, in any scope that is in use.';
+    'Returns the time from which a purge must keep keys. A row that was last read before it is no longer selected by '
+    'the query, in any scope that is in use. A scope is in use if its last complete build is at most keep_rows older '
+    'than the ledger''s last one.';
 
 CREATE OR REPLACE FUNCTION may_purge_rows(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    before timestamptz := statement_timestamp() - keep_rows(batch.record_id);
+    expired_before timestamptz := statement_timestamp() - keep_rows(batch.record_id);
 BEGIN
-    RETURN coalesce(coalesce(batch.built_at, batch.began_at) < before, false)
+    RETURN coalesce(coalesce(batch.built_at, batch.began_at) < expired_before, false)
         AND NOT installation_in_recovery_mode()
         AND NOT (status_of_batch(batch)).is_open
         -- An owed row keeps the watermark as early as it was for the batch that found the row. If the query then reads
-        -- purged rows, it cannot tell them from rows that were committed late.
+        -- purged rows, it cannot tell them from rows that were committed late. The limit lies halfway between the
+        -- purged time and now, as in `earliest_safe_watermark`, because the query subtracts its own lookback.
         AND NOT EXISTS (
             SELECT FROM row_batches AS origin
             WHERE record_id = batch.record_id
               AND has_debts
-              AND since < before + (statement_timestamp() - before) / 2
+              AND since < expired_before + (statement_timestamp() - expired_before) / 2
               AND EXISTS (SELECT FROM owed_rows_in(batch.record_id) WHERE batch_id = origin.id OFFSET 0)
         )
+        -- Rows that did not arrive must first be recorded as owed again, which the next build does.
         AND isempty(rows_to_owe_again(batch))
         AND NOT is_needed_for_returns(batch)
         -- A file may have been sent long after it was built.
-        AND NOT EXISTS (SELECT FROM jobs_with_batch(batch) WHERE (job).delivery_authorized_at >= before)
+        AND NOT EXISTS (SELECT FROM jobs_with_batch(batch) WHERE (job).delivery_authorized_at >= expired_before)
         -- The entries are needed while a file is kept, because only they can show that it is too outdated to send
         -- again.
         AND NOT EXISTS (
@@ -12114,27 +13148,27 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION may_purge_rows FROM PUBLIC;
 COMMENT ON FUNCTION may_purge_rows IS
-    'True if a batch may be purged: it is settled and older than keep_rows, and no owed row, possible return or kept '
-    'file depends on it.';
+    'True if a batch may be purged: it is settled and older than keep_rows, and no owed row, possible return of a '
+    'payment or kept file depends on it.';
 
-CREATE OR REPLACE FUNCTION rows_to_purge(of_record integer) RETURNS TABLE (batch bigint, chunk integer, read_before timestamptz)
+CREATE OR REPLACE FUNCTION rows_to_purge(of_ledger integer) RETURNS TABLE (batch bigint, chunk integer, read_before timestamptz)
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
     one row_batches;
     expired bigint[];
-    cutoff timestamptz := least(statement_timestamp() - keep_rows(of_record), keys_needed_since(of_record));
+    cutoff timestamptz := least(statement_timestamp() - keep_rows(of_ledger), keys_needed_since(of_ledger));
 BEGIN
     FOR one IN
         SELECT *
-        FROM row_batches AS own
-        WHERE record_id = of_record AND (is_open OR (SELECT true FROM row_entries WHERE batch_id = own.id LIMIT 1))
+        FROM row_batches AS unpurged
+        WHERE record_id = of_ledger AND (is_open OR (SELECT true FROM row_entries WHERE batch_id = unpurged.id LIMIT 1))
         ORDER BY id
     LOOP
         -- Batches are purged strictly in order. If a row's newer entry were removed before an older one, the older
         -- version would count as the last one sent.
         IF NOT may_purge_rows(one) THEN
-            -- Statements of what was sent treat every batch before `purged_until` as purged, so that time must not
-            -- advance past this batch.
+            -- The reports of what was sent treat every batch before the ledger's `purged_until` as purged, so that time
+            -- must not advance past this batch.
             cutoff := least(cutoff, one.began_at);
             EXIT;
         END IF;
@@ -12142,7 +13176,8 @@ BEGIN
     END LOOP;
     RETURN QUERY
     SELECT id, generate_series(0, (SELECT max(position >> 14) FROM row_entries WHERE batch_id = id)),
-           CASE WHEN filters_sent_rows(of_record) THEN cutoff ELSE 'infinity' END
+           -- Under `send = "all"`, no key keeps a row from being sent, so none needs to stay.
+           CASE WHEN filters_sent_rows(of_ledger) THEN cutoff ELSE 'infinity' END
     FROM unnest(expired) AS id;
 END $$;
 REVOKE ALL ON FUNCTION rows_to_purge FROM PUBLIC;
@@ -12151,60 +13186,67 @@ COMMENT ON FUNCTION rows_to_purge IS
     'before the first batch that must be kept. A key is removed only if it was last read before read_before.';
 
 CREATE OR REPLACE FUNCTION purge_rows(
-    named bigint, chunk integer, read_before timestamptz, is_dry_run boolean, OUT removed bigint, OUT kept bigint
+    of_batch bigint, chunk integer, read_before timestamptz, is_dry_run boolean, OUT removed bigint, OUT kept bigint
 )
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
-    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    this_batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
     entries tid[];
     keys uuid[];
     last_read timestamptz;
 BEGIN
     IF NOT is_dry_run THEN
-        PERFORM FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
-        IF NOT (SELECT may_purge_rows(batch) FROM row_batches AS batch WHERE id = named) THEN
+        -- The batch is checked again under the ledger's lock, because it may have changed since it was listed.
+        PERFORM FROM row_records WHERE id = this_batch.record_id FOR NO KEY UPDATE;
+        IF NOT (SELECT may_purge_rows(batch) FROM row_batches AS batch WHERE id = of_batch) THEN
             RETURN;
         END IF;
-        PERFORM review_row_batch(id, true) FROM row_batches WHERE id = named AND is_open;
+        -- The stored `is_open` may be out of date. The batch's final status is stored while its entries still exist.
+        PERFORM review_row_batch(id, true) FROM row_batches WHERE id = of_batch AND is_open;
     END IF;
-    SELECT count(*) FILTER (WHERE NOT stays), count(*) FILTER (WHERE is_read),
+    SELECT count(*) FILTER (WHERE NOT stays), count(*) FILTER (WHERE is_still_read),
            array_agg(entry.ctid) FILTER (WHERE NOT stays), array_agg(key) FILTER (WHERE is_current AND NOT stays),
            max(read_at) FILTER (WHERE NOT stays)
     INTO removed, kept, entries, keys, last_read
     FROM row_entries AS entry
     LEFT JOIN LATERAL (SELECT read_at FROM reread_rows WHERE key = entry.key AND is_current LIMIT 1) AS again ON true
-    CROSS JOIN LATERAL (SELECT is_current AND greatest(read_at, own.began_at) >= read_before AS is_read) AS query
-    -- A refused row keeps its entries, because only they show that it was sent again or written off. Without them, its
-    -- job would need attention again.
     CROSS JOIN LATERAL (
-        SELECT is_read OR EXISTS (SELECT FROM findings_about(entry.key) WHERE result = 'refused') AS stays OFFSET 0
+        SELECT is_current AND greatest(read_at, this_batch.began_at) >= read_before AS is_still_read
+    ) AS query
+    -- A row that an answer has refused keeps its entries, because only they show that it was sent again or written off.
+    -- Without them, its job would need attention again.
+    CROSS JOIN LATERAL (
+        SELECT is_still_read OR EXISTS (SELECT FROM findings_about(entry.key) WHERE result = 'refused') AS stays
+        OFFSET 0
     ) AS judged
-    WHERE batch_id = named AND position >> 14 = chunk;
+    WHERE batch_id = of_batch AND position >> 14 = chunk;
     IF is_dry_run THEN
         RETURN;
     END IF;
     DELETE FROM row_entries WHERE ctid = ANY (entries);
     DELETE FROM reread_rows WHERE key = ANY (keys);
     DELETE FROM row_search_terms WHERE key = ANY (keys);
-    DELETE FROM row_labels WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
-    DELETE FROM row_amounts WHERE batch_id = named AND position >= chunk << 14 AND position < (chunk + 1) << 14;
-    -- A build without `reads_since` may have read the purged rows later than is recorded. `checked_since` advances to
-    -- the last such build, so that a balance does not mistake those rows for unsent ones.
+    DELETE FROM row_labels WHERE batch_id = of_batch AND position >= chunk << 14 AND position < (chunk + 1) << 14;
+    DELETE FROM row_amounts WHERE batch_id = of_batch AND position >= chunk << 14 AND position < (chunk + 1) << 14;
+    -- A build without `reads_since` may have read the purged rows later than is recorded. `checked_since`, which is how
+    -- far back a balance can trust the ledger, advances to the last such build, so that a balance does not mistake
+    -- those rows for unsent ones.
     UPDATE row_records
-    SET purged_until = greatest(purged_until, own.began_at, last_read),
+    SET purged_until = greatest(purged_until, this_batch.began_at, last_read),
         checked_since = greatest(checked_since, (
             SELECT began_at
             FROM row_batches
-            WHERE keys IS NOT NULL AND record_id = own.record_id AND id > named AND is_whole AND reads_since IS NULL
+            WHERE keys IS NOT NULL AND record_id = this_batch.record_id AND id > of_batch
+              AND is_whole AND reads_since IS NULL
             ORDER BY id DESC LIMIT 1
         ))
-    WHERE id = own.record_id;
+    WHERE id = this_batch.record_id;
 END $$;
 REVOKE ALL ON FUNCTION purge_rows FROM PUBLIC;
 COMMENT ON FUNCTION purge_rows IS
-    'Purges one chunk from rows_to_purge, or only counts it in a dry run. named is the batch, and kept counts the keys '
-    'that stay because the query may still return them. Amounts and labels are removed even where the key is kept. '
-    'Both counts are null if the batch may not be purged after all.';
+    'Purges one chunk from rows_to_purge, or only counts it in a dry run. removed counts the entries that go, and kept '
+    'the keys that stay because the query may still select them. Amounts and labels are removed even where the key is '
+    'kept. Both counts are null if the batch may not be purged after all.';
 
 CREATE OR REPLACE FUNCTION is_needed_for_returns(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -12228,54 +13270,59 @@ COMMENT ON FUNCTION is_needed_for_returns IS
     'True if a batch must be kept because of a bank''s returns. That holds for twice the period in which one of its '
     'rows can be returned, and while a person still has to decide on a row that was returned.';
 
-CREATE OR REPLACE FUNCTION begin_balance(of_record integer, asked jsonb, reach interval) RETURNS jsonb
+CREATE OR REPLACE FUNCTION begin_balance(of_ledger integer, query_run jsonb, check_back interval) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     ledger row_records;
-    own row_batches;
+    this_batch row_batches;
     scope bytea;
 BEGIN
-    SELECT * INTO ledger FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
-    scope := sha256(ledger.secret || convert_to(asked ->> 'scope', 'UTF8'));
+    SELECT * INTO ledger FROM row_records WHERE id = of_ledger FOR NO KEY UPDATE;
+    scope := sha256(ledger.secret || convert_to(query_run ->> 'scope', 'UTF8'));
     IF installation_in_recovery_mode() OR why_rows_wait(ledger.destination_id) IS NOT NULL
-       OR ((asked -> 'covers')::boolean AND may_read_purged_rows(ledger, scope)) THEN
+       OR ((query_run -> 'covers')::boolean AND may_read_purged_rows(ledger, scope)) THEN
         RETURN NULL;
     END IF;
+    -- The horizon lies as far back as the caller asks, or as owed rows require. It stops short of purged rows, and is
+    -- never later than the usual watermark.
     INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, period_end, since, horizon)
-    SELECT of_record, 'balance', ledger.send, false, scope, (asked ->> 'period_end')::timestamptz,
+    SELECT of_ledger, 'balance', ledger.send, false, scope, (query_run ->> 'period_end')::timestamptz,
            usual, least(usual, greatest(wanted, earliest_safe_watermark(ledger)))
-    FROM watermark(of_record, scope) AS usual,
-         least(clock_timestamp() - reach, delivered_until(of_record, scope)) AS wanted
-    RETURNING * INTO own;
-    RETURN jsonb_build_object('batch', own.id, 'delivered_until', own.since, 'horizon', own.horizon,
+    FROM watermark(of_ledger, scope) AS usual,
+         least(clock_timestamp() - check_back, delivered_until(of_ledger, scope)) AS wanted
+    RETURNING * INTO this_batch;
+    RETURN jsonb_build_object('batch', this_batch.id, 'delivered_until', this_batch.since,
+                              'horizon', this_batch.horizon,
                               'stops_at_purge',
-                              coalesce(earliest_safe_watermark(ledger) > clock_timestamp() - reach, false));
+                              coalesce(earliest_safe_watermark(ledger) > clock_timestamp() - check_back, false));
 END $$;
 REVOKE ALL ON FUNCTION begin_balance FROM PUBLIC;
 COMMENT ON FUNCTION begin_balance IS
-    'Begins the balance of one ledger for the scope in `asked`. `reach` is how far back to check. Returns the batch, '
-    'the usual watermark, the horizon, and whether a purge has limited the horizon. Returns null in recovery mode, '
-    'while a ledger needs a person''s decision, or if a new scope could read purged rows.';
+    'Begins the balance of one ledger. query_run says how the query will be run: `scope` (its parameters apart from '
+    'the period), `covers` (true if it returns everything that has become due since :delivered_until) and '
+    '`period_end`. check_back is how far back to check. Returns the `batch`, the usual watermark (as '
+    '`delivered_until`), the `horizon`, and whether a purge has limited the horizon (`stops_at_purge`). Returns null '
+    'in recovery mode, while a ledger needs a person''s decision, or if a new scope could read purged rows.';
 GRANT EXECUTE ON FUNCTION begin_balance TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION begin_search(named bigint) RETURNS TABLE (batch bigint, back_to timestamptz)
+CREATE OR REPLACE FUNCTION begin_search(of_batch bigint) RETURNS TABLE (batch bigint, back_to timestamptz)
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
-    SELECT FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
+    SELECT FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
     INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, period_end, since, horizon, began_at)
     SELECT record_id, kind, send, is_open, scope_digest, period_end, since, sought.earliest, began_at
-    FROM row_batches AS own,
+    FROM row_batches AS this_batch,
          LATERAL (
              SELECT least(
-                 min(horizon), withdrawn_since(own.record_id, own.scope_digest),
-                 delivered_until(own.record_id, own.scope_digest)
+                 min(horizon), withdrawn_since(this_batch.record_id, this_batch.scope_digest),
+                 delivered_until(this_batch.record_id, this_batch.scope_digest)
              ) AS earliest
              FROM row_batches AS origin
-             WHERE record_id = own.record_id
-               AND scope_digest = own.scope_digest
+             WHERE record_id = this_batch.record_id
+               AND scope_digest = this_batch.scope_digest
                AND has_debts
                AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person AND why = 'late' LIMIT 1)
          ) AS sought
-    WHERE id = named AND sought.earliest < horizon
+    WHERE id = of_batch AND sought.earliest < horizon
     RETURNING id, horizon
 $$;
 REVOKE ALL ON FUNCTION begin_search FROM PUBLIC;
@@ -12296,32 +13343,34 @@ COMMENT ON FUNCTION sought_rows IS
 GRANT EXECUTE ON FUNCTION sought_rows TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION balance_rows(
-    named bigint, is_ordinary boolean, keys uuid[], digests bigint[], amounts numeric[], currencies text[],
+    of_batch bigint, in_lookback boolean, keys uuid[], digests bigint[], amounts numeric[], currencies text[],
     creations text[], OUT tallies jsonb, OUT found_places integer[], OUT changed_amounts jsonb,
     OUT reused_places integer[]
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET work_mem = '32MB' AS $$
 DECLARE
-    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    this_batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
+    -- The reason with which newly found rows are recorded as owed.
     reason text := CASE
-        WHEN is_ordinary THEN 'due'
-        WHEN own.horizon < (SELECT checked_since FROM row_records WHERE id = own.record_id) THEN 'unsure'
+        WHEN in_lookback THEN 'due'
+        WHEN this_batch.horizon < (SELECT checked_since FROM row_records WHERE id = this_batch.record_id) THEN 'unsure'
         ELSE 'late'
     END;
     owed uuid[];
-    versions bigint[];
+    owed_digests bigint[];
     owed_amounts numeric[];
     owed_currencies text[];
-    changed uuid[];
-    changes bigint[];
+    changed_keys uuid[];
+    change_hashes bigint[];
     unpriced uuid[];
     come_back uuid[];
 BEGIN
-    -- `classified` has each row's status in the ledger, and `priced` adds its present amount and the one that was sent.
-    -- `edited` keeps the rows whose amount has changed or whose key was reused.
+    -- `classified` has each row's status in the ledger (`standing`), and `priced` adds its present amount and the one
+    -- that was sent. `edited` keeps the rows whose amount has changed or whose key was reused. `created_by` is the time
+    -- by which the recorded row had been created, so a source row that was created later has reused the key.
     WITH classified AS MATERIALIZED (
         SELECT place, standing, digest <> digests[place] AS differs,
-               CASE WHEN digest <> digests[place] AND own.send = 'once' THEN created_by END AS created_by,
+               CASE WHEN digest <> digests[place] AND this_batch.send = 'once' THEN created_by END AS created_by,
                -- The amount that was sent is looked up only if the row's values have changed. Otherwise it equals the
                -- amount in the source.
                job IS NOT NULL
@@ -12333,11 +13382,12 @@ BEGIN
                -- balance sees.
                standing IS NULL
                    OR coalesce(
-                       own.send = 'changes'
+                       this_batch.send = 'changes'
                            AND digest <> digests[place]
-                           AND built_at < own.began_at
+                           AND built_at < this_batch.began_at
                            AND (
                                standing = 'delivered'
+                               -- A payment that the bank has returned does not become due again by a change.
                                OR NOT was_returned(
                                    keys[place],
                                    (SELECT batch_id FROM row_entries WHERE key = keys[place] AND is_current)
@@ -12363,13 +13413,14 @@ BEGIN
                        WHERE key = keys[place] AND is_current
                    )
                END AS sent
+        -- Turning the statuses into arrays pairs them with the parameter arrays by position, without a join.
         FROM (
             SELECT array_agg(CASE WHEN is_new THEN 'owed' ELSE standing END) AS standings,
-                   array_agg(differs) AS differences, array_agg(needs_ledger) AS needs, array_agg(is_new) AS news,
-                   array_agg(created_by) AS limits
+                   array_agg(differs) AS differences, array_agg(needs_ledger) AS needs, array_agg(is_new) AS new_flags,
+                   array_agg(created_by) AS creation_limits
             FROM (SELECT * FROM classified ORDER BY place) AS sorted
         ) AS listed,
-             unnest(standings, differences, needs, news, limits, amounts, currencies, creations)
+             unnest(standings, differences, needs, new_flags, creation_limits, amounts, currencies, creations)
                  WITH ORDINALITY AS one (
                      standing, differs, needs_ledger, is_new, created_by, amount, currency, created, place
                  )
@@ -12385,6 +13436,8 @@ BEGIN
              ) AS compared
         WHERE standing <> 'on_its_way' AND (has_other_amount OR reused_at IS NOT NULL)
     )
+    -- `unsent` has the rows to record as owed. `suspect` has the changed rows that need attention, each with a hash of
+    -- its change. `unpriced` gets the rows whose sent amount is not stored.
     SELECT unsent.*, suspect.*, ARRAY(SELECT place FROM edited WHERE reused_at IS NOT NULL),
            ARRAY(SELECT keys[place] FROM priced WHERE needs_ledger AND (sent).amount IS NULL),
            ARRAY(
@@ -12409,7 +13462,7 @@ BEGIN
                               CASE WHEN needs_ledger AND standing <> 'owed' THEN (sent).amount ELSE amount END
                           )::text AS sum,
                           count(*) FILTER (
-                              WHERE differs AND own.send = 'once' AND standing IN ('delivered', 'written_off')
+                              WHERE differs AND this_batch.send = 'once' AND standing IN ('delivered', 'written_off')
                           ) AS with_other_values
                    FROM priced
                    GROUP BY 1, 2
@@ -12420,7 +13473,8 @@ BEGIN
                FROM edited
                WHERE has_other_amount AND reused_at IS NULL
            )
-    INTO owed, versions, owed_amounts, owed_currencies, changed, changes, reused_places, unpriced, found_places,
+    INTO owed, owed_digests, owed_amounts, owed_currencies, changed_keys, change_hashes,
+        reused_places, unpriced, found_places,
         tallies, changed_amounts
     FROM (
         SELECT array_agg(keys[place]), array_agg(digests[place]), array_agg(amount), array_agg(currency)
@@ -12432,67 +13486,76 @@ BEGIN
                    concat(reused_at, CASE WHEN has_other_amount THEN concat(trim_scale(amount), currency) END), 0
                ))
         FROM edited
-        WHERE reused_at IS NOT NULL OR (own.send = 'once' AND standing = 'delivered')
+        WHERE reused_at IS NOT NULL OR (this_batch.send = 'once' AND standing = 'delivered')
     ) AS suspect;
-    PERFORM note_changed_rows(own.record_id, keys, unpriced, changed, changes);
+    PERFORM note_changed_rows(this_batch.record_id, keys, unpriced, changed_keys, change_hashes);
     IF owed IS NULL THEN
         RETURN;
     END IF;
     -- The ledger is locked only now, so that builds do not wait for the comparison above.
-    PERFORM FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
+    PERFORM FROM row_records WHERE id = this_batch.record_id FOR NO KEY UPDATE;
+    -- Note that these owed rows are still in the source. A due row that was missing becomes late if it has come back
+    -- beyond the lookback.
     UPDATE row_debts
-    SET seen_by = named, is_missing = false,
-        why = CASE WHEN why <> 'due' THEN why WHEN is_ordinary THEN 'due' ELSE 'late' END
+    SET seen_by = of_batch, is_missing = false,
+        why = CASE WHEN why <> 'due' THEN why WHEN in_lookback THEN 'due' ELSE 'late' END
     WHERE key = ANY (owed) AND (why IN ('late', 'unsure') OR (why = 'due' AND is_missing));
+    -- `balanced_by` is the latest balance that found the row. It stays null once a build could have taken the row,
+    -- because only rows that no build has found are withdrawn automatically.
     INSERT INTO row_debts AS owed_row (key, batch_id, owed_by, digest, why, seen_by, balanced_by, amount, currency)
-    SELECT DISTINCT ON (key) key, named, (SELECT id_range_of(own)), digest, reason, named, named, amount,
+    SELECT DISTINCT ON (key) key, of_batch, (SELECT id_range_of(this_batch)), digest, reason, of_batch, of_batch,
+           amount,
            CASE WHEN amount IS NOT NULL THEN currency END
-    FROM unnest(owed, versions, owed_amounts, owed_currencies) AS one (key, digest, amount, currency)
+    FROM unnest(owed, owed_digests, owed_amounts, owed_currencies) AS one (key, digest, amount, currency)
     ON CONFLICT (key) DO UPDATE
-    SET balanced_by = CASE WHEN owed_row.balanced_by IS NOT NULL THEN greatest(owed_row.balanced_by, named) END,
+    SET balanced_by = CASE WHEN owed_row.balanced_by IS NOT NULL THEN greatest(owed_row.balanced_by, of_batch) END,
         amount = excluded.amount, currency = excluded.currency
-    WHERE owed_row.balanced_by < named OR owed_row.amount IS NULL AND excluded.amount IS NOT NULL;
+    WHERE owed_row.balanced_by < of_batch OR owed_row.amount IS NULL AND excluded.amount IS NOT NULL;
     UPDATE row_batches
     SET has_debts = true
-    WHERE id = named AND NOT has_debts AND (SELECT true FROM row_debts WHERE batch_id = named LIMIT 1);
-    come_back := end_withdrawals(own.record_id, owed);
+    WHERE id = of_batch AND NOT has_debts AND (SELECT true FROM row_debts WHERE batch_id = of_batch LIMIT 1);
+    -- A withdrawn row that has come back is sent however old it is, unless it was marked as needing a decision.
+    come_back := end_withdrawals(this_batch.record_id, owed);
     PERFORM make_due(come_back) WHERE come_back IS NOT NULL;
-    PERFORM link_owed_rows(own.record_id, owed);
+    -- A build may have taken some of these rows since the comparison. They are owed only until its file arrives.
+    PERFORM link_owed_rows(this_batch.record_id, owed);
 END $$;
 REVOKE ALL ON FUNCTION balance_rows FROM PUBLIC;
 COMMENT ON FUNCTION balance_rows IS
-    'Compares a chunk of source rows with the ledger, and records those that no file has as owed. is_ordinary says '
-    'that the next regular run would also return the chunk. `tallies` has counts and sums by status and currency. The '
-    'other results name rows by their place in the chunk, from 1: found_places are the newly owed and the refused '
-    'rows, changed_amounts has the sent amount and currency of rows whose amount differs now, and reused_places are '
-    'new rows that reuse the key of an old one.';
+    'Compares a chunk of source rows with the ledger, and records those that no file has as owed. in_lookback says '
+    'that the next regular run would also return the chunk. `creations` are the rows'' creation times in the source. '
+    '`tallies` has an object for each status (`standing`) and `currency`, with the number of `rows`, their `sum`, and '
+    'how many have changed since they were sent or written off (`with_other_values`). The other results name rows by '
+    'their place in the chunk, from 1: found_places are the rows that no file has and the refused ones, '
+    'changed_amounts has the sent amount and currency of rows whose amount differs now, and reused_places are new rows '
+    'that reuse the key of an old one.';
 GRANT EXECUTE ON FUNCTION balance_rows TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION report_old_rows(named bigint, keys uuid[], digests bigint[]) RETURNS uuid[]
+CREATE OR REPLACE FUNCTION report_old_rows(of_batch bigint, keys uuid[], digests bigint[]) RETURNS uuid[]
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    this_batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
     report row_batches;
     reason text;
     unsent uuid[];
     reported uuid[];
-    versions bigint[];
+    reported_digests bigint[];
     is_past_purge boolean;
 BEGIN
-    SELECT CASE WHEN own.since < checked_since THEN 'unsure' ELSE 'late' END,
-           coalesce(own.since < earliest_safe_watermark(ledger), false)
+    SELECT CASE WHEN this_batch.since < checked_since THEN 'unsure' ELSE 'late' END,
+           coalesce(this_batch.since < earliest_safe_watermark(ledger), false)
     INTO reason, is_past_purge
     FROM row_records AS ledger
-    WHERE id = own.record_id
+    WHERE id = this_batch.record_id
     FOR NO KEY UPDATE;
-    -- must_wait is true for a row that already waits for a person's decision. It keeps waiting, even if its values have
-    -- changed. It is false for other owed or withdrawn rows, which the build may take, and null for the rest. If the
-    -- query has read back past a purge, those have most likely been sent and purged, so they are left out of the file
-    -- without being reported.
+    -- must_wait is true for a late row, and for a withdrawn one that needs a decision. Such a row keeps waiting, even
+    -- if its values have changed. It is false for other owed or withdrawn rows, which the build may take, and null for
+    -- rows that are neither. If the query has read back past a purge, those last rows have most likely been sent and
+    -- purged, so they are left out of the file without being recorded as owed.
     SELECT array_agg(key), array_agg(key) FILTER (WHERE must_wait OR NOT is_past_purge),
            array_agg(digests[place]) FILTER (WHERE must_wait OR NOT is_past_purge)
-    INTO unsent, reported, versions
-    FROM classify_offered_rows(own, keys, digests) AS one,
+    INTO unsent, reported, reported_digests
+    FROM classify_offered_rows(this_batch, keys, digests) AS one,
          coalesce(
              (SELECT why = 'late' FROM row_debts WHERE key = one.key),
              (SELECT needs_decision FROM withdrawn_rows WHERE key = one.key)
@@ -12501,17 +13564,19 @@ BEGIN
     IF reported IS NULL THEN
         RETURN coalesce(unsent, '{}');
     END IF;
+    -- The rows get a balance's batch of their own, so that the build's delivery does not owe them.
     INSERT INTO row_batches (
         record_id, kind, send, is_open, scope_digest, period_end, since, horizon, built_at, has_debts
     )
     VALUES (
-        own.record_id, 'balance', own.send, false, own.scope_digest, own.period_end, own.since, own.since,
+        this_batch.record_id, 'balance', this_batch.send, false, this_batch.scope_digest,
+        this_batch.period_end, this_batch.since, this_batch.since,
         clock_timestamp(), true
     )
     RETURNING * INTO report;
     INSERT INTO row_debts (key, batch_id, owed_by, digest, why, seen_by, balanced_by)
     SELECT DISTINCT ON (key) key, report.id, (SELECT id_range_of(report)), digest, reason, report.id, report.id
-    FROM unnest(reported, versions) AS one (key, digest)
+    FROM unnest(reported, reported_digests) AS one (key, digest)
     ON CONFLICT (key) DO UPDATE
     SET digest = excluded.digest;
     RETURN unsent;
@@ -12522,42 +13587,49 @@ COMMENT ON FUNCTION report_old_rows IS
     'unsent ones that the build must not take, and records them as late or unsure, as a balance would.';
 GRANT EXECUTE ON FUNCTION report_old_rows TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION store_row_keys(named bigint, names jsonb) RETURNS void
+CREATE OR REPLACE FUNCTION store_row_keys(of_batch bigint, key_values jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
-    UPDATE row_debts SET words = ARRAY(SELECT jsonb_array_elements_text(names -> key::text))
-    WHERE key = ANY (ARRAY(SELECT jsonb_object_keys(names)::uuid)) AND words IS NULL;
-    UPDATE answer_rows SET row_key = ARRAY(SELECT jsonb_array_elements_text(names -> row_digest::text))
-    WHERE row_digest = ANY (ARRAY(SELECT jsonb_object_keys(names)::uuid)) AND result = 'refused' AND words IS NOT NULL
-      AND coalesce(row_key = '{}', to_jsonb(words) <> names -> row_digest::text);
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
+    -- In `row_debts`, `words` has the values of the key. In `answer_rows`, which has what answers say about single
+    -- rows, it has the identifier that the partner quoted.
+    UPDATE row_debts SET words = ARRAY(SELECT jsonb_array_elements_text(key_values -> key::text))
+    WHERE key = ANY (ARRAY(SELECT jsonb_object_keys(key_values)::uuid)) AND words IS NULL;
+    UPDATE answer_rows SET row_key = ARRAY(SELECT jsonb_array_elements_text(key_values -> row_digest::text))
+    WHERE row_digest = ANY (ARRAY(SELECT jsonb_object_keys(key_values)::uuid)) AND result = 'refused'
+      AND words IS NOT NULL
+      AND coalesce(row_key = '{}', to_jsonb(words) <> key_values -> row_digest::text);
 END $$;
 REVOKE ALL ON FUNCTION store_row_keys FROM PUBLIC;
 COMMENT ON FUNCTION store_row_keys IS
-    'Stores the values of row keys in plain text, so that people can list the rows. `names` maps the digest of each '
-    'key to its values. They are stored for owed rows, and for refused rows that the partner names by a label.';
+    'Stores the values of row keys in plain text, so that people can list the rows. `key_values` maps the digest of '
+    'each key to its values. They are stored for owed rows, and for refused rows that the partner names by a label.';
 GRANT EXECUTE ON FUNCTION store_row_keys TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION finish_balance(named bigint) RETURNS bigint
+CREATE OR REPLACE FUNCTION finish_balance(of_batch bigint) RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own row_batches;
+    this_batch row_batches;
 BEGIN
-    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
-    UPDATE row_batches SET built_at = clock_timestamp() WHERE id = named AND kind = 'balance' RETURNING * INTO own;
-    PERFORM withdraw_unseen_rows(own);
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
+    UPDATE row_batches SET built_at = clock_timestamp() WHERE id = of_batch AND kind = 'balance'
+    RETURNING * INTO this_batch;
+    PERFORM withdraw_unseen_rows(this_batch);
     RETURN (
         SELECT count(*)
         FROM withdrawn_rows
         WHERE batch_id = ANY (ARRAY(
             SELECT id
             FROM row_batches
-            WHERE record_id = own.record_id AND scope_digest = own.scope_digest AND withdrawn_at IS NOT NULL
+            WHERE record_id = this_batch.record_id AND scope_digest = this_batch.scope_digest
+              AND withdrawn_at IS NOT NULL
         ))
     );
 END $$;
 REVOKE ALL ON FUNCTION finish_balance FROM PUBLIC;
-COMMENT ON FUNCTION finish_balance IS 'Ends a balance that has read all its rows, and returns how many are withdrawn.';
+COMMENT ON FUNCTION finish_balance IS
+    'Ends a balance that has read all its rows, and withdraws the owed rows that only balances had found and that it '
+    'did not find again. Returns how many rows of its ledger and scope are withdrawn in total.';
 GRANT EXECUTE ON FUNCTION finish_balance TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION claim_balance(served uuid[], query_digests text[]) RETURNS uuid
@@ -12579,14 +13651,15 @@ BEGIN
         query_digest = query_digests[array_position(served, destination_id)]
     WHERE destination_id = (
         SELECT last.destination_id
-        FROM unnest(served, query_digests) AS own (id, digest)
-        JOIN row_balances AS last ON last.destination_id = own.id
+        FROM unnest(served, query_digests) AS host (id, digest)
+        JOIN row_balances AS last ON last.destination_id = host.id
         JOIN destinations USING (id)
+        -- `in_force_since` is set only for the active version.
         JOIN destination_versions AS version
-            ON version.destination_id = own.id AND in_force_since IS NOT NULL AND version.query_digest = own.digest
+            ON version.destination_id = host.id AND in_force_since IS NOT NULL AND version.query_digest = host.digest
         WHERE enabled
-          AND (due_at <= clock_timestamp() OR last.query_digest <> own.digest)
-          AND why_rows_wait(own.id) IS NULL
+          AND (due_at <= clock_timestamp() OR last.query_digest <> host.digest)
+          AND why_rows_wait(host.id) IS NULL
           AND NOT installation_in_recovery_mode()
         ORDER BY due_at LIMIT 1
         FOR UPDATE OF last SKIP LOCKED
@@ -12603,7 +13676,8 @@ COMMENT ON FUNCTION claim_balance IS
 GRANT EXECUTE ON FUNCTION claim_balance TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION record_balance(
-    destination uuid, queries text, said text, failed boolean, batches bigint[], not_run text, counted jsonb
+    destination uuid, queries_digest text, summary text, failed boolean, batches bigint[], incomplete_reason text,
+    new_figures jsonb
 ) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
@@ -12622,22 +13696,24 @@ BEGIN
         destination_id, due_at, query_digest, ended_at, sentence, has_failed, why_incomplete, figures
     )
     VALUES (
-        destination, clock_timestamp() + interval '1 day', queries, clock_timestamp(), said, failed, not_run, counted
+        destination, clock_timestamp() + interval '1 day', queries_digest, clock_timestamp(), summary, failed,
+        incomplete_reason, new_figures
     )
     ON CONFLICT (destination_id) DO UPDATE
     SET due_at = CASE WHEN failed THEN last.due_at ELSE excluded.due_at END, ended_at = excluded.ended_at,
-        sentence = said, has_failed = failed, why_incomplete = not_run, figures = counted;
+        sentence = summary, has_failed = failed, why_incomplete = incomplete_reason, figures = new_figures;
 END $$;
 REVOKE ALL ON FUNCTION record_balance FROM PUBLIC;
 COMMENT ON FUNCTION record_balance IS
-    'Stores the result of a destination''s balance and, unless it failed, makes the next one due in a day. `queries` '
-    'is the digest of the queries, `said` the summary for people, not_run why the balance is incomplete, and `counted` '
-    'its figures.';
+    'Stores the result of a destination''s balance and, unless it failed, makes the next one due in a day. '
+    'queries_digest identifies the queries, and `batches` are those of the balance. `summary` is the text for people, '
+    'incomplete_reason says why not all queries ran to their end, and new_figures has the counts and sums of each '
+    'query.';
 GRANT EXECUTE ON FUNCTION record_balance TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION note_latest_creation(named bigint, created text) RETURNS void
+CREATE OR REPLACE FUNCTION note_latest_creation(of_batch bigint, creation_time text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    UPDATE row_batches SET latest_creation = greatest(latest_creation, created) WHERE id = named
+    UPDATE row_batches SET latest_creation = greatest(latest_creation, creation_time) WHERE id = of_batch
 $$;
 REVOKE ALL ON FUNCTION note_latest_creation FROM PUBLIC;
 COMMENT ON FUNCTION note_latest_creation IS 'Records the latest creation time among some rows that a batch has taken.';
@@ -12652,62 +13728,68 @@ $$;
 REVOKE ALL ON FUNCTION creation_limit FROM PUBLIC;
 COMMENT ON FUNCTION creation_limit IS 'A row that was created after this time cannot be one that the batch has taken.';
 
-CREATE OR REPLACE FUNCTION note_changed_rows(of_record integer, compared uuid[], unpriced uuid[], keys uuid[], digests bigint[])
+CREATE OR REPLACE FUNCTION note_changed_rows(
+    of_ledger integer, compared uuid[], unpriced uuid[], changed_keys uuid[], change_hashes bigint[]
+)
 RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
-    IF keys IS NULL AND (SELECT true FROM changed_rows WHERE record_id = of_record LIMIT 1) IS NULL THEN
+    -- Usually there is nothing to add or remove, and the ledger need not be locked.
+    IF changed_keys IS NULL AND (SELECT true FROM changed_rows WHERE record_id = of_ledger LIMIT 1) IS NULL THEN
         RETURN;
     END IF;
-    PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
+    PERFORM FROM row_records WHERE id = of_ledger FOR NO KEY UPDATE;
     -- Remove the changes that were undone. A row whose sent amount was purged stays listed, because nothing can show
     -- that its amount is the same again.
     DELETE FROM changed_rows
     WHERE key = ANY (ARRAY(
-        SELECT key FROM changed_rows WHERE key = ANY (compared) EXCEPT SELECT unnest(keys || unpriced)
+        SELECT key FROM changed_rows WHERE key = ANY (compared) EXCEPT SELECT unnest(changed_keys || unpriced)
     ));
     INSERT INTO changed_rows AS earlier (key, record_id, digest)
-    SELECT DISTINCT ON (key) key, of_record, digest FROM unnest(keys, digests) AS one (key, digest)
+    SELECT DISTINCT ON (key) key, of_ledger, digest FROM unnest(changed_keys, change_hashes) AS one (key, digest)
     ON CONFLICT (key) DO UPDATE
     SET digest = excluded.digest, found_at = excluded.found_at
     WHERE earlier.digest <> excluded.digest;
 END $$;
 REVOKE ALL ON FUNCTION note_changed_rows FROM PUBLIC;
 COMMENT ON FUNCTION note_changed_rows IS
-    'Updates changed_rows for the rows that a balance has compared. `keys` are those whose change needs attention, and '
-    '`digests` identify each change. `unpriced` are those whose sent amount is not stored. A change that is already '
-    'known keeps its time, so that a snooze still covers it.';
+    'Updates changed_rows for the rows that a balance has compared. `changed_keys` are those whose change needs '
+    'attention, and `change_hashes` identify each change. `unpriced` are those whose sent amount is not stored. A '
+    'change that is already known keeps its time, so that it does not end a person''s snooze of the warning.';
 
-CREATE OR REPLACE FUNCTION note_write_off(
-    named bigint, positions int4multirange, person text, why text, is_undone boolean DEFAULT false
+CREATE OR REPLACE FUNCTION audit_row_decision(
+    of_batch bigint, positions int4multirange, person text, why text, sends_again boolean DEFAULT false
 ) RETURNS void
 LANGUAGE sql AS $$
     INSERT INTO audit (tenant_id, actor, action, target, detail)
-    SELECT tenant_id, person, CASE WHEN is_undone THEN 'resend_rows' ELSE 'write_off_rows' END, destination_id::text,
+    SELECT tenant_id, person, CASE WHEN sends_again THEN 'resend_rows' ELSE 'write_off_rows' END, destination_id::text,
            jsonb_build_object(
                'reason', why,
-               'batch', named,
+               'batch', of_batch,
                'positions', positions * int4multirange(int4range(chunk << 14, (chunk + 1) << 14))
            )
-    FROM row_records AS known
+    FROM row_records AS ledger
     JOIN destinations ON destinations.id = destination_id,
+        -- A shift by 14 bits converts between a position and the number of its chunk of 16,384 positions.
         generate_series(coalesce(lower(positions), 0) >> 14, coalesce(upper(positions) - 1, 0) >> 14) AS chunk
-    WHERE known.id = (SELECT record_id FROM row_batches WHERE id = named)
+    WHERE ledger.id = (SELECT record_id FROM row_batches WHERE id = of_batch)
 $$;
-REVOKE ALL ON FUNCTION note_write_off FROM PUBLIC;
-COMMENT ON FUNCTION note_write_off IS
-    'Adds a write-off or skip of these positions of the batch `named` to the audit, in entries of at most 16,384 rows. '
-    'With is_undone, it adds a decision to send them again, which may undo a write-off. Hosts copy these entries to '
-    'their journals, so that the decision survives a restore.';
+REVOKE ALL ON FUNCTION audit_row_decision FROM PUBLIC;
+COMMENT ON FUNCTION audit_row_decision IS
+    'Adds a person''s decision about the rows at these positions of a batch to the audit log, in entries of at most '
+    '16,384 rows. The decision is a write-off or skip or, with sends_again, to send the rows again, which may undo a '
+    'write-off. Hosts copy these entries to their journals, so that the decision survives a restore.';
 
-CREATE OR REPLACE FUNCTION write_off(of_record integer, keys uuid[], person text, words_of_person text) RETURNS void
+CREATE OR REPLACE FUNCTION write_off(of_ledger integer, keys uuid[], person text, stated_reason text) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     skip bigint;
 BEGIN
+    -- The skip keeps the earliest :delivered_until with which one of the rows was found: `since` for a build, and
+    -- `horizon` for a balance. If a person later sends the rows after all, the query reads back that far.
     INSERT INTO row_batches (
         record_id, kind, decided_by, reason, send, built_at, is_open, rows_read, rows_taken, since, scope_digest
     )
-    SELECT of_record, 'skip', person, words_of_person, send, clock_timestamp(), false, cardinality(keys),
+    SELECT of_ledger, 'skip', person, stated_reason, send, clock_timestamp(), false, cardinality(keys),
            cardinality(keys), least(since, horizon), scope_digest
     FROM row_batches
     WHERE id IN (SELECT batch_id FROM row_debts WHERE key = ANY (keys))
@@ -12722,42 +13804,45 @@ BEGIN
     INSERT INTO row_entries (key, digest, batch_id, position)
     SELECT key, digest, skip, row_number() OVER () - 1
     FROM ended;
-    PERFORM note_write_off(skip, int4multirange(int4range(0, cardinality(keys))), person, words_of_person);
+    PERFORM audit_row_decision(skip, int4multirange(int4range(0, cardinality(keys))), person, stated_reason);
 END $$;
 REVOKE ALL ON FUNCTION write_off FROM PUBLIC;
 COMMENT ON FUNCTION write_off IS
     'Writes off these owed rows of a ledger. They move to a new skip, so that no later file takes them.';
 
-CREATE OR REPLACE FUNCTION hold_rows_of(named uuid, holds boolean) RETURNS void
+CREATE OR REPLACE FUNCTION hold_rows_of(of_job uuid, puts_on_hold boolean) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
-    PERFORM FROM row_records WHERE destination_id = own.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM row_records WHERE destination_id = this_job.destination_id ORDER BY id FOR NO KEY UPDATE;
     UPDATE row_batches
-    SET holds_returned = holds
-    WHERE id = ANY (ARRAY(SELECT id FROM batches_of_delivery(own.tenant_id, owed_key(own))));
+    SET holds_returned = puts_on_hold
+    WHERE id = ANY (ARRAY(SELECT id FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job))));
 END $$;
 REVOKE ALL ON FUNCTION hold_rows_of FROM PUBLIC;
 COMMENT ON FUNCTION hold_rows_of IS
-    'Sets whether the rows of the delivery of the job `named` go on hold if they become owed again. The host sets this '
-    'before it ends the delivery, so that no build can take the rows before the person''s decision about them is '
+    'Sets whether the rows of the delivery of the job `of_job` go on hold if they become owed again. The host sets '
+    'this before it ends the delivery, so that no build can take the rows before the person''s decision about them is '
     'applied.';
 GRANT EXECUTE ON FUNCTION hold_rows_of TO waybill_api;
 
 CREATE OR REPLACE FUNCTION decide_rows_of(
-    named uuid, decision text, only_stuck boolean, person text, words_of_person text, selected uuid[] DEFAULT NULL
+    of_job uuid, decision text, only_stuck boolean, person text, stated_reason text, selected uuid[] DEFAULT NULL
 )
 RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
     batch row_batches;
     keys uuid[];
 BEGIN
-    FOR batch IN SELECT * FROM batches_of_delivery(own.tenant_id, owed_key(own)) ORDER BY record_id, id LOOP
+    FOR batch IN
+        SELECT * FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) ORDER BY record_id, id
+    LOOP
         PERFORM FROM row_records WHERE id = batch.record_id FOR NO KEY UPDATE;
         PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = batch.record_id AND is_open;
+        -- The owed rows must be up to date first. Returning 1 makes the caller call again.
         IF update_owed_rows(batch.record_id) THEN
             RETURN 1;
         END IF;
@@ -12765,6 +13850,8 @@ BEGIN
             SELECT key
             FROM owed_rows_in(batch.record_id)
             WHERE owed_by @> batch.id
+              -- A surplus row is one that the build left for a later file, for example because of max_rows. A decision
+              -- about this delivery covers it only if it needs a person.
               AND (needs_person OR NOT (is_surplus AND batch_id = batch.id))
               AND (selected IS NULL OR key IN (SELECT unnest(selected)))
               AND CASE decision
@@ -12775,12 +13862,13 @@ BEGIN
             LIMIT 16384
         );
         IF keys = '{}' THEN
+            -- Writing off everything also ends the warning about rows that the builder silently dropped.
             UPDATE row_batches
             SET rows_dropped = 0
             WHERE id = batch.id AND decision = 'written_off' AND selected IS NULL;
             CONTINUE;
         ELSIF decision = 'written_off' THEN
-            PERFORM write_off(batch.record_id, keys, person, words_of_person);
+            PERFORM write_off(batch.record_id, keys, person, stated_reason);
         ELSE
             UPDATE row_debts SET why = CASE decision WHEN 'held' THEN 'held' ELSE 'due' END WHERE key = ANY (keys);
         END IF;
@@ -12790,7 +13878,7 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION decide_rows_of FROM PUBLIC;
 COMMENT ON FUNCTION decide_rows_of IS
-    'Applies a decision to up to 16,384 rows that the delivery of the job `named` owes. The decision is owed (take '
+    'Applies a decision to up to 16,384 rows that the delivery of the job `of_job` owes. The decision is owed (take '
     'them off hold), held (put them on hold) or written_off. With only_stuck, it writes off only rows that need a '
     'person. If `selected` is not null, it considers only those keys. Call it until it returns 0.';
 GRANT EXECUTE ON FUNCTION decide_rows_of TO waybill_api;
@@ -12798,6 +13886,8 @@ GRANT EXECUTE ON FUNCTION decide_rows_of TO waybill_api;
 CREATE OR REPLACE FUNCTION make_due(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
     PERFORM extend_lookback_for(keys);
+    -- `seen_by` is the latest batch whose query returned the row. Advancing it keeps a build that is already running
+    -- from marking the row as missing.
     UPDATE row_debts SET why = 'due', is_missing = false, seen_by = (SELECT max(id) FROM row_batches)
     WHERE key = ANY (keys) AND why IN ('late', 'unsure', 'held');
 END $$;
@@ -12806,16 +13896,16 @@ COMMENT ON FUNCTION make_due IS
     'Makes these rows due for the next file if they are late, unsure or on hold. For late and unsure rows, the query '
     'of that file reads as far back as the balance that found them.';
 
-CREATE OR REPLACE FUNCTION withdraw_missing_rows(named uuid) RETURNS boolean
+CREATE OR REPLACE FUNCTION withdraw_missing_rows(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
-    PERFORM FROM row_records WHERE destination_id = own.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM row_records WHERE destination_id = this_job.destination_id ORDER BY id FOR NO KEY UPDATE;
     PERFORM withdraw_rows(array_agg(key))
     FROM (
         SELECT key
-        FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS batch, rows_owed_by(batch)
+        FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) AS batch, rows_owed_by(batch)
         WHERE why = 'missing' AND needs_person
         LIMIT 16384
     ) AS missing
@@ -12824,28 +13914,28 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION withdraw_missing_rows FROM PUBLIC;
 COMMENT ON FUNCTION withdraw_missing_rows IS
-    'Withdraws up to 16,384 rows that the delivery of the job `named` owes, and that its query no longer returns. '
+    'Withdraws up to 16,384 rows that the delivery of the job `of_job` owes, and that its query no longer returns. '
     'Returns true if the caller must call it again.';
 GRANT EXECUTE ON FUNCTION withdraw_missing_rows TO waybill_api;
 
-CREATE OR REPLACE FUNCTION owed_rows_among(keys uuid[], is_due boolean) RETURNS uuid[]
+CREATE OR REPLACE FUNCTION owed_rows_among(keys uuid[], wants_due boolean) RETURNS uuid[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT ARRAY(
         SELECT key
         FROM row_debts
         WHERE key = ANY (keys)
           AND CASE
-              WHEN is_due THEN why NOT IN ('late', 'unsure')
+              WHEN wants_due THEN why NOT IN ('late', 'unsure')
               ELSE needs_person AND why IN ('late', 'unsure', 'held')
           END
         UNION ALL
-        SELECT key FROM withdrawn_rows WHERE is_due AND key = ANY (keys) AND NOT needs_decision
+        SELECT key FROM withdrawn_rows WHERE wants_due AND key = ANY (keys) AND NOT needs_decision
     )
 $$;
 REVOKE ALL ON FUNCTION owed_rows_among FROM PUBLIC;
 COMMENT ON FUNCTION owed_rows_among IS
-    'With is_due, returns those of these rows that a build may take even beyond its usual lookback: owed rows that are '
-    'neither late nor unsure, and withdrawn rows that need no decision. Otherwise it returns those that wait for a '
+    'With wants_due, returns those of these rows that a build may take even beyond its usual lookback: owed rows that '
+    'are neither late nor unsure, and withdrawn rows that need no decision. Otherwise it returns those that wait for a '
     'person to send them, because they are late, unsure or on hold.';
 GRANT EXECUTE ON FUNCTION owed_rows_among TO waybill_api, waybill_worker;
 
@@ -12866,6 +13956,7 @@ BEGIN
     END IF;
     RETURN (
         SELECT (later).job_id
+        -- Only the next 1,000 batches are examined, to bound the cost of computing their status.
         FROM (
             SELECT later
             FROM public.row_batches AS later
@@ -12890,35 +13981,37 @@ COMMENT ON FUNCTION successor_of_batch IS
     'For a batch whose file did not arrive, returns a later job that made up for it: one that ran the same query with '
     'the same scope after the rows became owed again, and delivered all rows that were due. Null if there is none.';
 
-CREATE OR REPLACE FUNCTION describe_rows_of(named uuid) RETURNS jsonb
+CREATE OR REPLACE FUNCTION describe_rows_of(of_job uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
 SET enable_seqscan = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
-    of_set uuid := set_of(own);
-    senders export_jobs[] := ARRAY[own];
-    rows_outcome text := outcome_of_rows(own);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    of_set uuid := set_of(this_job);
+    file_jobs export_jobs[] := ARRAY[this_job];
+    rows_outcome text := outcome_of_rows(this_job);
 BEGIN
-    -- The description of a set's own job covers all files of the set.
-    IF of_set IS NOT NULL AND own.member_of IS NULL THEN
-        senders := senders || ARRAY(SELECT job FROM jobs_of_set(of_set) WHERE (job).member_of IS NOT NULL);
+    -- A set has one job that builds it, and the jobs of its other files are `member_of` that one. Its description
+    -- covers all files of the set.
+    IF of_set IS NOT NULL AND this_job.member_of IS NULL THEN
+        file_jobs := file_jobs || ARRAY(SELECT job FROM jobs_of_set(of_set) WHERE (job).member_of IS NOT NULL);
     END IF;
     RETURN jsonb_build_object(
-        'fate', CASE WHEN is_unconfirmed_member(own) THEN 'in_doubt' ELSE rows_outcome END,
-        'owed', owed_rows_of(own),
+        'fate', CASE WHEN is_unconfirmed_member(this_job) THEN 'in_doubt' ELSE rows_outcome END,
+        'owed', owed_rows_of(this_job),
         'has_unconfirmed_rows', CASE
             WHEN of_set IS NULL THEN false
-            WHEN own.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped')
-                OR (own.status = 'Completed' AND own.member_of IS NULL AND partner_has_refused(own))
-                THEN EXISTS (SELECT FROM unconfirmed_entries(own))
+            WHEN this_job.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped')
+                OR (this_job.status = 'Completed' AND this_job.member_of IS NULL AND partner_has_refused(this_job))
+                THEN EXISTS (SELECT FROM unconfirmed_entries(this_job))
             ELSE false
         END,
-        'is_before_loss', was_lost_since(own.created_at),
+        -- A restore may have lost later events about these rows.
+        'is_before_loss', was_lost_since(this_job.created_at),
         'has_purged_rows', EXISTS (
             SELECT FROM row_records
-            WHERE destination_id = own.destination_id AND retired_at IS NULL AND purged_until IS NOT NULL
+            WHERE destination_id = this_job.destination_id AND retired_at IS NULL AND purged_until IS NOT NULL
         ),
-        'sums', (SELECT sums FROM sums_of(senders)),
+        'sums', (SELECT sums FROM sums_of(file_jobs)),
         'queries', ARRAY(
             SELECT jsonb_build_object(
                 'query', ledger.query,
@@ -12926,10 +14019,11 @@ BEGIN
                 'taken', rows_taken,
                 'deferred', rows_deferred,
                 'withheld', CASE
-                    WHEN own.piece_of IS NULL THEN rows_read - rows_taken - rows_deferred - rows_left
+                    WHEN this_job.piece_of IS NULL THEN rows_read - rows_taken - rows_deferred - rows_left
                     ELSE 0
                 END,
                 'left_owed', rows_left,
+                -- Some of the file's rows still count as already sent.
                 'withholds_taken', ledger.retired_at IS NULL
                     AND (
                         SELECT true
@@ -12937,6 +14031,7 @@ BEGIN
                         WHERE batch_id = batch.id AND position <@ carried.positions AND is_current
                         LIMIT 1
                     ) IS NOT NULL,
+                -- How many rows of the waiting file a later build no longer found in the source.
                 'gone', CASE rows_outcome WHEN 'pending' THEN rows_gone ELSE 0 END,
                 'delivered_until', since,
                 'is_complete', built_at IS NOT NULL,
@@ -12949,20 +14044,23 @@ BEGIN
                     )
                 )
             )
-            FROM rows_in_file_of(own) AS carried
+            FROM rows_in_file_of(this_job) AS carried
             JOIN row_batches AS batch ON batch.id = carried.batch_id
             JOIN row_records AS ledger ON ledger.id = batch.record_id
             ORDER BY ledger.query
         ),
+        -- A query that uses :period_start hides older rows, so a later job may not get the rows of this one.
+        -- `in_force_since` marks the destination's active version.
         'depends_on_period', EXISTS (
             SELECT FROM destination_versions
-            WHERE destination_id = own.destination_id
+            WHERE destination_id = this_job.destination_id
               AND in_force_since IS NOT NULL
               AND 'period_start' = ANY (parameters)
         )
     ) || (
         SELECT jsonb_build_object(
             'arrived_twice', coalesce(sum(count), 0),
+            -- This lists the first 20 other files, each with the first 100 rows that it shares.
             'also_in', coalesce(jsonb_agg(to_jsonb(shared) - 'place' ORDER BY place) FILTER (WHERE place <= 20), '[]')
         )
         FROM (
@@ -12972,7 +14070,7 @@ BEGIN
                    row_number() OVER (ORDER BY file, other_job, query) AS place
             FROM (
                 SELECT twice.*, row_number() OVER (PARTITION BY query, file, other_job ORDER BY own_row) AS rank
-                FROM generate_subscripts(senders, 1) AS at, rows_that_arrived_twice(senders[at]) AS twice
+                FROM generate_subscripts(file_jobs, 1) AS at, rows_that_arrived_twice(file_jobs[at]) AS twice
             ) AS ranked
             GROUP BY query, file, other_job, other_delivery_key, other_file
         ) AS shared
@@ -12980,13 +14078,13 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION describe_rows_of FROM PUBLIC;
 COMMENT ON FUNCTION describe_rows_of IS
-    'Describes the rows of the job `named`: how many it took, what has become of them, and which arrived twice. In the '
-    'result, `fate` is the outcome of the rows, where `returned` means owed again, and `withheld` counts the rows that '
-    'were left out as already sent. RowsOfJob in host/store/src/rows/of_job.rs describes all fields.';
+    'Describes the rows of a job: how many it took, what has become of them, and which arrived twice. In the result, '
+    '`fate` is the outcome of the rows, where `returned` means owed again, and `withheld` counts the rows that were '
+    'left out as already sent. RowsOfJob in host/store/src/rows/of_job.rs describes all fields.';
 GRANT EXECUTE ON FUNCTION describe_rows_of TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION rows_that_arrived_twice(sender export_jobs) RETURNS TABLE (
+CREATE OR REPLACE FUNCTION rows_that_arrived_twice(this_job export_jobs) RETURNS TABLE (
     query text, file text, own_row bigint, other_job uuid, other_delivery_key text, other_file text, other_row bigint
 )
 LANGUAGE plpgsql STABLE AS $$
@@ -12997,10 +14095,10 @@ BEGIN
     -- arrived twice only if such a file later turned out to have arrived, which sets `revived_at`.
     FOR carried IN
         SELECT batch.id, batch.send, own.positions, ledger.query
-        FROM public.rows_in_file_of(sender) AS own
+        FROM public.rows_in_file_of(this_job) AS own
         JOIN public.row_batches AS batch ON batch.id = own.batch_id
         JOIN public.row_records AS ledger ON ledger.id = batch.record_id
-        WHERE sender.status = 'Completed'
+        WHERE this_job.status = 'Completed'
           AND batch.send <> 'all'
           AND EXISTS (SELECT FROM public.row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at)
     LOOP
@@ -13010,6 +14108,8 @@ BEGIN
             FROM public.row_entries
             WHERE batch_id = carried.id AND position <@ carried.positions
         ),
+        -- The entries of the same rows in other batches, unless a person decided to send them twice. Current and
+        -- earlier entries are read separately, because each kind has its own partial index.
         pair AS MATERIALIZED (
             SELECT own.number, other.batch_id, other.position, own.digest = other.digest AS is_same
             FROM own,
@@ -13027,16 +14127,17 @@ BEGIN
         -- A resend has the same rows as the file that it repeats, so only the earliest job with those rows is listed.
         arrived AS MATERIALIZED (
             SELECT DISTINCT ON (batch.id, carrier.positions) batch.id AS batch_id, batch.send, carrier.positions,
-                   (carrier.job).id AS job_id, public.owed_key(carrier.job) AS delivery_key,
+                   (carrier.job).id AS job_id, public.main_delivery_key(carrier.job) AS delivery_key,
                    (carrier.job).expected_file_name
             FROM public.row_batches AS batch, public.jobs_with_batch(batch) AS carrier
             WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM pair))
               AND batch.send <> 'all'
               AND (carrier.job).status = 'Completed'
-              AND public.owed_key(carrier.job) <> public.owed_key(sender)
+              -- main_delivery_key is a job's delivery key or, for a member of a set, that of the set.
+              AND public.main_delivery_key(carrier.job) <> public.main_delivery_key(this_job)
             ORDER BY batch.id, carrier.positions, (carrier.job).created_at
         )
-        SELECT carried.query, sender.expected_file_name, max(place.own_number), arrived.job_id, arrived.delivery_key,
+        SELECT carried.query, this_job.expected_file_name, max(place.own_number), arrived.job_id, arrived.delivery_key,
                arrived.expected_file_name, max(place.other_number)
         FROM arrived,
              LATERAL (
@@ -13051,6 +14152,7 @@ BEGIN
                  WHERE batch_id = arrived.batch_id AND (is_same OR (carried.send = 'once' AND arrived.send = 'once'))
              ) AS place
         GROUP BY arrived.job_id, arrived.delivery_key, arrived.expected_file_name, place.position
+        -- A position with two rows is in both lists.
         HAVING count(*) = 2;
     END LOOP;
 END $$;
@@ -13066,7 +14168,7 @@ BEGIN
         SELECT FROM row_records AS ledger
         WHERE destination_id = destination
           -- `last_answer` shows that a person has answered a question about the ledger, and `checked_since` that one
-          -- has confirmed it.
+          -- has confirmed it. A finished skip is a batch by which one has marked rows as already sent.
           AND (last_answer IS NOT NULL OR checked_since > '-infinity' OR EXISTS (
               SELECT FROM row_batches WHERE record_id = ledger.id AND kind = 'skip' AND built_at IS NOT NULL
           ))
@@ -13087,7 +14189,8 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 BEGIN
     PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
     -- Other destinations of the bundle may deliver to the same folder, so a name that any job of this installation has
-    -- used does not count.
+    -- used does not count. `final_names` has those names, or only a digest if the name was purged.
+    -- `lacks_earlier_files` makes the jobs wait.
     UPDATE row_records
     SET lacks_earlier_files = true
     WHERE destination_id = destination
@@ -13101,43 +14204,44 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION note_earlier_files FROM PUBLIC;
 COMMENT ON FUNCTION note_earlier_files IS
-    'Takes the names of data files that were found in a folder on the partner''s server. If the destination''s ledger '
-    'is new and this installation did not send one of those files, makes its jobs wait for a person and returns true.';
+    'Takes the names of data files that were found in a folder on the partner''s server, with their letter case '
+    'folded. If the destination''s ledger is new and this installation did not send one of those files, makes its jobs '
+    'wait for a person and returns true.';
 GRANT EXECUTE ON FUNCTION note_earlier_files TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION note_invalid_rows(named bigint, bad jsonb, leaves_out boolean) RETURNS boolean
+CREATE OR REPLACE FUNCTION note_invalid_rows(of_batch bigint, invalid jsonb, leaves_out boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own row_batches;
+    this_batch row_batches;
     one record;
     entry row_entries;
 BEGIN
-    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
-    SELECT * INTO own FROM row_batches WHERE id = named AND is_open AND built_at IS NULL AND counts_debts;
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
+    SELECT * INTO this_batch FROM row_batches WHERE id = of_batch AND is_open AND built_at IS NULL AND counts_debts;
     IF NOT FOUND THEN
         RETURN false;
     END IF;
-    FOR one IN SELECT * FROM jsonb_to_recordset(bad) AS listed (key uuid, words text[], cause text) LOOP
-        SELECT * INTO STRICT entry FROM entries_of_row(one.key) WHERE batch_id = named;
-        PERFORM add_owed_rows(own, ARRAY[entry.key], ARRAY[entry.digest], 'bad');
+    FOR one IN SELECT * FROM jsonb_to_recordset(invalid) AS listed (key uuid, words text[], cause text) LOOP
+        SELECT * INTO STRICT entry FROM entries_of_row(one.key) WHERE batch_id = of_batch;
+        PERFORM add_owed_rows(this_batch, ARRAY[entry.key], ARRAY[entry.digest], 'bad');
         UPDATE row_debts SET why = 'bad', words = one.words, cause = one.cause, carried_by = NULL, position = NULL,
-                             owed_by = CASE WHEN leaves_out THEN owed_by ELSE owed_by + id_range_of(own) END
+                             owed_by = CASE WHEN leaves_out THEN owed_by ELSE owed_by + id_range_of(this_batch) END
         WHERE key = one.key;
         -- Problems are reported for a delivery, and a balance has none. So if a balance found the invalid row first,
         -- the row moves to the first later file that owes it.
         WITH moved AS (
             UPDATE row_debts AS owed_row
-            SET owed_by = owed_by + id_range_of(own),
+            SET owed_by = owed_by + id_range_of(this_batch),
                 batch_id = (
                     SELECT min(id)
                     FROM row_batches
-                    WHERE record_id = own.record_id
+                    WHERE record_id = this_batch.record_id
                       AND id > owed_row.batch_id
                       AND kind = 'file'
-                      AND (id = named OR owed_by @> id)
+                      AND (id = of_batch OR owed_by @> id)
                 )
             WHERE key = one.key
-              AND batch_id < named
+              AND batch_id < of_batch
               AND (SELECT job_id IS NULL FROM row_batches WHERE id = owed_row.batch_id)
             RETURNING batch_id
         )
@@ -13145,27 +14249,30 @@ BEGIN
         SET has_debts = true
         WHERE id = (TABLE moved);
         CONTINUE WHEN NOT leaves_out;
-        DELETE FROM row_entries WHERE key = one.key AND is_current AND batch_id + 0 = named;
-        DELETE FROM row_amounts WHERE batch_id = named AND position = entry.position;
-        PERFORM choose_current(ARRAY[one.key]);
+        -- Take the row out of the batch. An earlier version of it that was sent then becomes its current entry again.
+        -- `+ 0` keeps the planner from using the index on batch_id, so that each entry is found by its key.
+        DELETE FROM row_entries WHERE key = one.key AND is_current AND batch_id + 0 = of_batch;
+        DELETE FROM row_amounts WHERE batch_id = of_batch AND position = entry.position;
+        PERFORM choose_current_entries(ARRAY[one.key]);
     END LOOP;
+    -- `rows_left` counts the due rows that the batch has left owed.
     UPDATE row_batches
-    SET rows_taken = rows_taken - jsonb_array_length(bad), rows_left = rows_left + jsonb_array_length(bad)
-    WHERE id = named AND leaves_out;
+    SET rows_taken = rows_taken - jsonb_array_length(invalid), rows_left = rows_left + jsonb_array_length(invalid)
+    WHERE id = of_batch AND leaves_out;
     RETURN true;
 END $$;
 REVOKE ALL ON FUNCTION note_invalid_rows FROM PUBLIC;
 COMMENT ON FUNCTION note_invalid_rows IS
-    'Records the rows on which the builder fails as owed and invalid. `bad` lists the digest (key), key values (words) '
-    'and error (cause) of each. With leaves_out, they are removed from the batch, so that the file can be built '
-    'without them. Returns false if the batch has ended or does not track owed rows.';
+    'Records the rows on which the builder fails as owed and invalid. `invalid` lists the digest (key), key values '
+    '(words) and error (cause) of each. With leaves_out, they are removed from the batch, so that the file can be '
+    'built without them. Returns false if the batch has ended or does not track owed rows.';
 GRANT EXECUTE ON FUNCTION note_invalid_rows TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION note_dropped_rows(named bigint, dropped integer) RETURNS void
+CREATE OR REPLACE FUNCTION note_dropped_rows(of_batch bigint, dropped integer) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     UPDATE row_batches
     SET rows_dropped = dropped, has_debts = true
-    WHERE id = named AND counts_debts AND built_at IS NULL
+    WHERE id = of_batch AND counts_debts AND built_at IS NULL
 $$;
 REVOKE ALL ON FUNCTION note_dropped_rows FROM PUBLIC;
 COMMENT ON FUNCTION note_dropped_rows IS
@@ -13176,6 +14283,7 @@ GRANT EXECUTE ON FUNCTION note_dropped_rows TO waybill_worker;
 CREATE OR REPLACE FUNCTION sync_ledgers() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
+    -- Maps the name of each query that has a row key to its settings, such as `row_key`, `send` and `created`.
     queries jsonb := coalesce(NEW.rules #> '{rows,queries}', '{}');
     renamed record;
 BEGIN
@@ -13197,6 +14305,7 @@ BEGIN
         UPDATE row_records
         SET query = renamed.name
         WHERE destination_id = NEW.id AND query = renamed.former AND row_key = renamed.row_key;
+        -- `former_query` names the query of a ledger that was set aside for another receiver or source.
         UPDATE row_records
         SET former_query = renamed.name
         WHERE destination_id = NEW.id AND former_query = renamed.former;
@@ -13209,7 +14318,8 @@ BEGIN
     WHERE destination_id = NEW.id
       AND retired_at IS NULL
       AND queries #> ARRAY[query, 'row_key'] IS DISTINCT FROM to_jsonb(row_key);
-    -- If `created` names a different column now, the stored creation times cannot be compared with its values.
+    -- The setting `created` names the column with a row's creation time. If it names a different column, the stored
+    -- creation times cannot be compared with its values.
     UPDATE row_batches
     SET latest_creation = NULL
     WHERE latest_creation IS NOT NULL
@@ -13236,6 +14346,8 @@ BEGIN
                OR former_write_offs(NEW.id) > 0,
            CASE WHEN may_have_lost_rules(NEW.id) THEN 0 ELSE system END, timeline
     FROM jsonb_each(queries) AS rule, database_history()
+    -- A retired ledger whose key comes back is used again. It needs confirmation if files were sent or rows skipped
+    -- while it was retired.
     ON CONFLICT (destination_id, query, row_key) DO UPDATE
     SET send = excluded.send, retired_at = NULL,
         lacks_earlier_files = ledger.lacks_earlier_files
@@ -13256,11 +14368,12 @@ REVOKE ALL ON FUNCTION sync_ledgers FROM PUBLIC;
 COMMENT ON FUNCTION sync_ledgers IS
     'Gives each query of a destination that has a row_key a ledger, and retires the destination''s other ledgers.';
 
-CREATE OR REPLACE FUNCTION written_off_rows(of_record integer) RETURNS bigint LANGUAGE sql STABLE AS $$
+CREATE OR REPLACE FUNCTION written_off_rows(of_ledger integer) RETURNS bigint LANGUAGE sql STABLE AS $$
     SELECT (
         SELECT coalesce(
             sum(
                 CASE
+                    -- `was_passed` means that some of the skip's rows were since taken or marked to be sent again.
                     WHEN was_passed THEN (SELECT count(*) FROM row_entries WHERE batch_id = id AND is_current)
                     ELSE rows_taken
                 END
@@ -13268,8 +14381,9 @@ CREATE OR REPLACE FUNCTION written_off_rows(of_record integer) RETURNS bigint LA
             0
         )
         FROM row_batches
-        WHERE record_id = of_record AND kind = 'skip' AND built_at IS NOT NULL
+        WHERE record_id = of_ledger AND kind = 'skip' AND built_at IS NOT NULL
     ) + (
+        -- Refused rows are written off by dismissing the problem of their delivery.
         SELECT count(*)
         FROM status_of_rows(ARRAY(
             SELECT DISTINCT entry.key
@@ -13277,8 +14391,8 @@ CREATE OR REPLACE FUNCTION written_off_rows(of_record integer) RETURNS bigint LA
                  LATERAL (SELECT key FROM row_entries WHERE batch_id = batch.id AND is_current OFFSET 0) AS entry
             WHERE closed_as = 'dismissed'
               AND state IN ('rows_refused', 'contradicted')
-              AND batch.record_id = of_record
-              AND destination_id = (SELECT destination_id FROM row_records WHERE id = of_record)
+              AND batch.record_id = of_ledger
+              AND destination_id = (SELECT destination_id FROM row_records WHERE id = of_ledger)
         ))
         WHERE standing = 'written_off'
     )
@@ -13299,9 +14413,9 @@ COMMENT ON FUNCTION former_write_offs IS
     'How many rows people have skipped or written off in the retired ledgers that a destination had for its present '
     'receiver.';
 
-CREATE OR REPLACE FUNCTION require_ledger_confirmation(of_record integer) RETURNS void
+CREATE OR REPLACE FUNCTION require_ledger_confirmation(of_ledger integer) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    UPDATE row_records SET lacks_earlier_files = true WHERE id = of_record
+    UPDATE row_records SET lacks_earlier_files = true WHERE id = of_ledger
 $$;
 REVOKE ALL ON FUNCTION require_ledger_confirmation FROM PUBLIC;
 COMMENT ON FUNCTION require_ledger_confirmation IS 'Makes jobs wait until a person has confirmed the ledger.';
@@ -13323,6 +14437,9 @@ BEGIN
         JOIN row_batches AS origin ON record_id = ledger.id AND withdrawn_at IS NOT NULL
         WHERE why_rows_wait(destination) IN ('restored', 'earlier_files')
     ));
+    -- A balance that reads back before `checked_since` reports unknown rows as possibly sent, and not merely as late.
+    -- 'infinity' makes that apply to all times. `restored_after` is the last batch before this confirmation. Under send
+    -- = "changes", builds use it to send rows again whose latest sent version may have been lost.
     UPDATE row_records AS ledger
     SET lacks_earlier_files = false, known_system = here.system, known_timeline = here.timeline,
         checked_since = CASE
@@ -13335,6 +14452,7 @@ BEGIN
         END
     FROM database_history() AS here
     WHERE destination_id = destination AND retired_at IS NULL;
+    -- The limit keeps the transaction short. Further jobs go on at their next regular wake-up.
     PERFORM wake_job(id)
     FROM (
         SELECT id
@@ -13350,33 +14468,38 @@ COMMENT ON FUNCTION confirm_ledgers IS
     'jobs. In recovery mode, it does nothing and returns false.';
 GRANT EXECUTE ON FUNCTION confirm_ledgers TO waybill_api;
 
-CREATE OR REPLACE FUNCTION missed_rows(of_record integer, sends boolean) RETURNS SETOF row_debts LANGUAGE sql STABLE AS $$
+CREATE OR REPLACE FUNCTION missed_rows(of_ledger integer, to_send boolean) RETURNS SETOF row_debts LANGUAGE sql STABLE AS $$
     SELECT owed_row.*
-    FROM public.owed_rows_in(of_record) AS owed_row,
+    FROM public.owed_rows_in(of_ledger) AS owed_row,
+         -- A retired destination builds no more files. A row that a balance found has no job, and so no delivery
+         -- through which a person could decide about it.
          LATERAL (
-             SELECT (SELECT public.is_retired(destination_id) FROM public.row_records WHERE id = of_record),
+             SELECT (SELECT public.is_retired(destination_id) FROM public.row_records WHERE id = of_ledger),
                     (SELECT job_id IS NULL FROM public.row_batches WHERE id = owed_row.batch_id)
          ) AS facts (has_no_next_file, has_no_job)
     WHERE (needs_person OR (has_no_next_file AND carried_by IS NULL))
       AND (
           why = 'late'
           OR (has_no_job AND is_missing AND why = 'due')
-          OR (NOT sends AND has_no_job AND (is_missing OR why = 'unsure' OR has_no_next_file))
-          OR (NOT sends AND has_no_next_file AND is_surplus)
+          -- The remaining kinds can only be written off here.
+          OR (NOT to_send AND has_no_job AND (is_missing OR why = 'unsure' OR has_no_next_file))
+          OR (NOT to_send AND has_no_next_file AND is_surplus)
       )
 $$;
 REVOKE ALL ON FUNCTION missed_rows FROM PUBLIC;
 COMMENT ON FUNCTION missed_rows IS
-    'Returns the owed rows of a ledger that a decision to send missed rows covers or, if `sends` is false, those that '
-    'a write-off covers. A write-off also covers unsure rows, and rows that wait for the next file of a retired '
+    'Returns the owed rows of a ledger that a decision to send missed rows covers or, if `to_send` is false, those '
+    'that a write-off covers. A write-off also covers unsure rows, and rows that wait for the next file of a retired '
     'destination.';
 
-CREATE OR REPLACE FUNCTION count_missed_rows(destination uuid, sends boolean)
+CREATE OR REPLACE FUNCTION count_missed_rows(destination uuid, to_send boolean)
 RETURNS TABLE (kind text, query text, currency text, count bigint, total text, digest bigint)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
-    SELECT CASE WHEN sends AND is_missing THEN 'absent' ELSE 'present' END, ledger.query, currency, count(*),
+    SELECT CASE WHEN to_send AND is_missing THEN 'absent' ELSE 'present' END, ledger.query, currency, count(*),
            sum(amount)::text, bit_xor(uuid_hash_extended(key, 0))
-    FROM row_records AS ledger, LATERAL (SELECT * FROM missed_rows(ledger.id, sends) OFFSET 0) AS missed
+    -- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it runs as written, once for
+    -- each ledger.
+    FROM row_records AS ledger, LATERAL (SELECT * FROM missed_rows(ledger.id, to_send) OFFSET 0) AS missed
     WHERE destination_id = destination AND retired_at IS NULL
     GROUP BY 1, 2, 3
     ORDER BY 1, 2, 3
@@ -13388,38 +14511,39 @@ COMMENT ON FUNCTION count_missed_rows IS
     'of the keys.';
 GRANT EXECUTE ON FUNCTION count_missed_rows TO waybill_api;
 
-CREATE OR REPLACE FUNCTION decide_balanced_rows(of_record integer, sends boolean, person text, words_of_person text)
+CREATE OR REPLACE FUNCTION decide_about_missed_rows(of_ledger integer, to_send boolean, person text, stated_reason text)
 RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     keys uuid[];
     absent uuid[];
 BEGIN
-    PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
+    PERFORM FROM row_records WHERE id = of_ledger FOR NO KEY UPDATE;
     SELECT array_agg(key), array_agg(key) FILTER (WHERE is_missing)
     INTO keys, absent
-    FROM (SELECT * FROM missed_rows(of_record, sends) LIMIT 16384) AS chosen;
+    FROM (SELECT * FROM missed_rows(of_ledger, to_send) LIMIT 16384) AS chosen;
     IF keys IS NULL THEN
         RETURN 0;
-    ELSIF sends THEN
+    ELSIF to_send THEN
         PERFORM make_due(keys), withdraw_rows(absent);
     ELSE
-        PERFORM write_off(of_record, keys, person, words_of_person);
+        PERFORM write_off(of_ledger, keys, person, stated_reason);
     END IF;
     RETURN cardinality(keys);
 END $$;
-REVOKE ALL ON FUNCTION decide_balanced_rows FROM PUBLIC;
-COMMENT ON FUNCTION decide_balanced_rows IS
-    'Makes up to 16,384 of the missed_rows of a ledger due or, if `sends` is false, writes them off. Rows to be sent '
+REVOKE ALL ON FUNCTION decide_about_missed_rows FROM PUBLIC;
+COMMENT ON FUNCTION decide_about_missed_rows IS
+    'Makes up to 16,384 of the missed_rows of a ledger due or, if `to_send` is false, writes them off. Rows to be sent '
     'that the query no longer returns are withdrawn. Call it until it returns 0.';
-GRANT EXECUTE ON FUNCTION decide_balanced_rows TO waybill_api;
+GRANT EXECUTE ON FUNCTION decide_about_missed_rows TO waybill_api;
 
-CREATE OR REPLACE FUNCTION has_sent_rows(of_record integer) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION has_sent_rows(of_ledger integer) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN EXISTS (
         SELECT FROM row_batches AS batch
-        WHERE record_id = of_record
+        WHERE record_id = of_ledger
           AND rows_taken > 0
+          -- `held` has the positions of the batch's rows that have arrived or still may.
           AND NOT isempty(held)
           AND (
               kind = 'skip'
@@ -13435,11 +14559,11 @@ COMMENT ON FUNCTION has_sent_rows IS
     'True if a ledger has a row that was skipped, was or may have been sent, or is being sent. Until then, no change '
     'of settings can make the ledger wrong.';
 
-CREATE OR REPLACE FUNCTION ledger_to_resume(known row_records) RETURNS integer LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION ledger_to_resume(this_ledger row_records) RETURNS integer LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN CASE why_ledger_waits(known)
-        WHEN 'other_receiver' THEN former_ledger(known, NULL)
-        WHEN 'other_source' THEN former_ledger(known, known.question_about)
+    RETURN CASE why_ledger_waits(this_ledger)
+        WHEN 'other_receiver' THEN former_ledger(this_ledger, NULL)
+        WHEN 'other_source' THEN former_ledger(this_ledger, this_ledger.question_about)
     END;
 END $$;
 REVOKE ALL ON FUNCTION ledger_to_resume FROM PUBLIC;
@@ -13447,65 +14571,72 @@ COMMENT ON FUNCTION ledger_to_resume IS
     'If the open question is about going back to an earlier receiver or source, returns the ledger that was in use '
     'then. That ledger is resumed whether the answer is yes or no.';
 
-CREATE OR REPLACE FUNCTION sync_receiver(own destination_versions, former destination_versions) RETURNS void
+CREATE OR REPLACE FUNCTION sync_receiver(new_version destination_versions, old_version destination_versions) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
     earlier uuid;
 BEGIN
+    -- A ledger adopts the new receiver without a question if it has sent nothing, unless an earlier ledger for that
+    -- receiver can be resumed.
     UPDATE row_records AS ledger
-    SET receiver = own.receiver
-    WHERE destination_id = own.destination_id
+    SET receiver = new_version.receiver
+    WHERE destination_id = new_version.destination_id
       AND retired_at IS NULL
       AND (
           receiver IS NULL
-          OR (receiver <> own.receiver AND NOT has_sent_rows(id) AND former_ledger(ledger, NULL) IS NULL)
+          OR (receiver <> new_version.receiver AND NOT has_sent_rows(id) AND former_ledger(ledger, NULL) IS NULL)
       );
     -- A ledger from an earlier release has no recorded source, and adopts that of the next build. If the query's
     -- address is edited before that build, this placeholder makes the build ask whether the source is the same.
     UPDATE row_records SET sources = '{the database at its former address}'
-    WHERE destination_id = own.destination_id AND sources = '{}' AND former.digest IS NOT NULL AND EXISTS (
+    WHERE destination_id = new_version.destination_id AND sources = '{}' AND old_version.digest IS NOT NULL AND EXISTS (
         SELECT FROM unnest('{url,url_file,url_env}'::text[]) AS name, format('queries.%s.%s', query, name) AS key
-        WHERE own.description -> key IS DISTINCT FROM former.description -> key);
+        WHERE new_version.description -> key IS DISTINCT FROM old_version.description -> key);
     -- A query with both a new name and new SQL may return other rows under the same keys. This placeholder matches no
     -- source, so the next build asks.
     UPDATE row_records
     SET sources = '{renamed_query}'
-    WHERE destination_id = own.destination_id
+    WHERE destination_id = new_version.destination_id
       AND retired_at IS NULL
-      AND NOT former.description ? format('queries.%s.sql', query)
+      AND NOT old_version.description ? format('queries.%s.sql', query)
       AND (
-          SELECT bool_and(value <> own.description -> format('queries.%s.sql', query))
-          FROM jsonb_each(former.description)
-          WHERE key LIKE 'queries.%.sql' AND NOT own.description ? key
+          SELECT bool_and(value <> new_version.description -> format('queries.%s.sql', query))
+          FROM jsonb_each(old_version.description)
+          WHERE key LIKE 'queries.%.sql' AND NOT new_version.description ? key
       );
     -- The edit may have undone the change that raised the question. If it has not, the next build asks again.
     UPDATE row_records
     SET question = NULL
-    WHERE destination_id = own.destination_id AND question <> 'takeover' AND own.digest <> former.digest;
-    IF own.receiver <> former.receiver THEN
+    WHERE destination_id = new_version.destination_id AND question <> 'takeover'
+      AND new_version.digest <> old_version.digest;
+    -- An approval was given for the former receiver, so it must not let the file go to another.
+    IF new_version.receiver <> old_version.receiver THEN
         UPDATE kept_files
         SET approved_by = NULL, approved_at = NULL, approved_by_second_person = false, token_issued_by = NULL
         WHERE approved_by IS NOT NULL
           AND job_id IN (
               SELECT id
               FROM export_jobs
-              WHERE destination_id = own.destination_id AND status IN ('Queued', 'Running', 'Failed')
+              WHERE destination_id = new_version.destination_id AND status IN ('Queued', 'Running', 'Failed')
           );
     END IF;
-    IF former.digest IS NULL OR own.receiver <> former.receiver THEN
+    -- A destination that is new, or has a new receiver, may replace one with the same name or receiver. With an empty
+    -- ledger, it would send that destination's rows again.
+    IF old_version.digest IS NULL OR new_version.receiver <> old_version.receiver THEN
         SELECT other.id
         INTO earlier
         FROM destinations AS new
         JOIN destinations AS other ON other.tenant_id = new.tenant_id AND other.id <> new.id
-        JOIN destination_versions AS its ON its.destination_id = other.id AND its.in_force_since IS NOT NULL
-        WHERE new.id = own.destination_id
+        JOIN destination_versions AS other_version
+            ON other_version.destination_id = other.id AND other_version.in_force_since IS NOT NULL
+        WHERE new.id = new_version.destination_id
           AND new.rules ? 'rows'
-          AND (other.name = new.name OR its.receiver = own.receiver)
+          AND (other.name = new.name OR other_version.receiver = new_version.receiver)
           -- Two destinations may send different rows to one folder. So this is a takeover only if the other one is
           -- disabled, has the same queries, or is not served by any host.
           AND (
               NOT other.enabled
-              OR its.query_digest = own.query_digest
+              OR other_version.query_digest = new_version.query_digest
               OR NOT EXISTS (
                   SELECT FROM served_versions AS served WHERE destination_id = other.id AND is_still_served(served)
               )
@@ -13514,11 +14645,11 @@ BEGIN
               SELECT FROM row_records
               WHERE destination_id = other.id AND retired_at IS NULL AND send <> 'all' AND has_sent_rows(id)
           )
-        ORDER BY other.name = new.name DESC, its.query_digest = own.query_digest DESC, other.enabled,
+        ORDER BY other.name = new.name DESC, other_version.query_digest = new_version.query_digest DESC, other.enabled,
                  other.updated_at DESC LIMIT 1;
         UPDATE row_records
         SET question = 'takeover', question_about = earlier
-        WHERE destination_id = own.destination_id
+        WHERE destination_id = new_version.destination_id
           AND retired_at IS NULL
           AND earlier IS NOT NULL
           AND NOT has_sent_rows(id);
@@ -13526,18 +14657,20 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION sync_receiver FROM PUBLIC;
 COMMENT ON FUNCTION sync_receiver IS
-    'Updates a destination''s ledgers when the version `own` becomes active in place of `former`. Ledgers that have '
-    'sent nothing adopt the new receiver. If the receiver has changed, it withdraws the approvals of unsent files. If '
-    'the destination seems to replace another one, it raises the question takeover.';
+    'Updates a destination''s ledgers when new_version becomes active in place of old_version, which is null for a new '
+    'destination. Ledgers that have sent nothing adopt the new receiver. If the receiver has changed, it withdraws the '
+    'approvals of unsent files. If the destination seems to replace another one, it raises the question takeover.';
 
-CREATE OR REPLACE FUNCTION question_about_source(known row_records, source text, spelling text) RETURNS text
+CREATE OR REPLACE FUNCTION question_about_source(this_ledger row_records, source text, new_key_type text) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN CASE
-        WHEN known.sources = '{}' OR known.send = 'all' THEN NULL
-        WHEN source = ANY (known.sources)
-            THEN CASE WHEN known.key_type <> spelling AND has_sent_rows(known.id) THEN 'other_key_type' END
-        WHEN has_sent_rows(known.id) OR former_ledger(known, source) IS NOT NULL THEN 'other_source'
+        WHEN this_ledger.sources = '{}' OR this_ledger.send = 'all' THEN NULL
+        WHEN source = ANY (this_ledger.sources)
+            THEN CASE
+                WHEN this_ledger.key_type <> new_key_type AND has_sent_rows(this_ledger.id) THEN 'other_key_type'
+            END
+        WHEN has_sent_rows(this_ledger.id) OR former_ledger(this_ledger, source) IS NOT NULL THEN 'other_source'
     END;
 END $$;
 REVOKE ALL ON FUNCTION question_about_source FROM PUBLIC;
@@ -13547,28 +14680,30 @@ COMMENT ON FUNCTION question_about_source IS
 GRANT EXECUTE ON FUNCTION question_about_source TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION check_source_of_batch(
-    named bigint, source text, spelling text, complete_until timestamptz, is_behind boolean
+    of_batch bigint, source text, new_key_type text, complete_until timestamptz, is_behind boolean
 ) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    this_batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
     ledger row_records;
-    asked text;
+    new_question text;
 BEGIN
-    SELECT * INTO ledger FROM row_records WHERE id = own.record_id FOR NO KEY UPDATE;
-    IF ledger.key_type IS DISTINCT FROM spelling OR NOT source = ANY (ledger.sources) THEN
-        asked := question_about_source(ledger, source, spelling);
-        IF asked IS NULL THEN
-            UPDATE row_records SET sources = ARRAY[source], key_type = spelling WHERE id = ledger.id;
+    SELECT * INTO ledger FROM row_records WHERE id = this_batch.record_id FOR NO KEY UPDATE;
+    IF ledger.key_type IS DISTINCT FROM new_key_type OR NOT source = ANY (ledger.sources) THEN
+        new_question := question_about_source(ledger, source, new_key_type);
+        IF new_question IS NULL THEN
+            UPDATE row_records SET sources = ARRAY[source], key_type = new_key_type WHERE id = ledger.id;
         ELSE
             UPDATE row_records
-            SET question = asked, question_about = CASE WHEN source = ANY (sources) THEN spelling ELSE source END
+            SET question = new_question,
+                question_about = CASE WHEN source = ANY (sources) THEN new_key_type ELSE source END
             WHERE id = ledger.id;
             RETURN 'Waits';
         END IF;
     END IF;
+    -- A lagging replica would make older values look like a change, and the partner would get them last.
     IF is_behind
-       AND own.send = 'changes'
+       AND this_batch.send = 'changes'
        AND complete_until < (
            SELECT coalesce(source_time, began_at)
            FROM row_batches
@@ -13578,72 +14713,80 @@ BEGIN
     THEN
         RETURN 'Behind';
     END IF;
+    -- `covers_until` is the time to which the batch moves the watermark. It must not pass changes that the source does
+    -- not have yet.
     UPDATE row_batches
     SET source_time = complete_until,
         covers_until = CASE WHEN covers_until > complete_until THEN complete_until ELSE covers_until END
-    WHERE id = named;
+    WHERE id = of_batch;
     RETURN 'Open';
 END $$;
 REVOKE ALL ON FUNCTION check_source_of_batch FROM PUBLIC;
 COMMENT ON FUNCTION check_source_of_batch IS
-    'Checks the source and key type of the batch `named` before any row is offered to it. The source has all changes '
-    'up to complete_until, and is_behind says that it is a replica that may lag. Returns Open if the batch can go on, '
-    'Waits if a person must answer a question first, or Behind if the source may have older versions of rows than an '
-    'earlier file had.';
+    'Checks the source and key type of a batch before any row is offered to it. The source has all changes up to '
+    'complete_until, and is_behind says that it is a replica that may lag. Returns Open if the batch can go on, Waits '
+    'if a person must answer a question first, or Behind if the source may have older versions of rows than an earlier '
+    'file had.';
 GRANT EXECUTE ON FUNCTION check_source_of_batch TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION start_new_ledger(known row_records, why text) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION start_new_ledger(this_ledger row_records, of_question text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    former integer := ledger_to_resume(known);
+    former integer := ledger_to_resume(this_ledger);
     -- In the time that a restore has lost, a person may have given the same answer, and rows may have been sent after
     -- it. The new ledger would lack those rows, so it needs confirmation.
-    may_have_sent boolean := known.restored_after IS NOT NULL
-        AND NOT EXISTS (SELECT FROM row_batches WHERE record_id = known.id AND id > known.restored_after AND is_whole);
+    may_have_sent boolean := this_ledger.restored_after IS NOT NULL
+        AND NOT EXISTS (
+            SELECT FROM row_batches WHERE record_id = this_ledger.id AND id > this_ledger.restored_after AND is_whole
+        );
 BEGIN
+    -- The retired ledger gets another query name, because name and row key must be unique in a destination.
     UPDATE row_records
     SET retired_at = clock_timestamp(), former_query = query, query = format('%s (former record %s)', query, id),
         question = NULL
-    WHERE id = known.id;
+    WHERE id = this_ledger.id;
     UPDATE row_records
-    SET retired_at = NULL, query = former_query, former_query = NULL, send = known.send
+    SET retired_at = NULL, query = former_query, former_query = NULL, send = this_ledger.send
     WHERE id = former;
+    -- Create an empty ledger only if there was none to resume. After a change of the key's type, the partner still has
+    -- the old rows, so that ledger needs confirmation.
     INSERT INTO row_records (
         destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline, receiver, sources
     )
-    SELECT known.destination_id, known.query, known.row_key, known.send, why = 'other_key_type' OR may_have_sent,
-           known.known_system, known.known_timeline, active_receiver(known.destination_id),
-           CASE why WHEN 'other_source' THEN ARRAY[known.question_about] ELSE '{}' END
+    SELECT this_ledger.destination_id, this_ledger.query, this_ledger.row_key, this_ledger.send,
+           of_question = 'other_key_type' OR may_have_sent,
+           this_ledger.known_system, this_ledger.known_timeline, active_receiver(this_ledger.destination_id),
+           CASE of_question WHEN 'other_source' THEN ARRAY[this_ledger.question_about] ELSE '{}' END
     WHERE NOT FOUND;
 END $$;
 REVOKE ALL ON FUNCTION start_new_ledger FROM PUBLIC;
 COMMENT ON FUNCTION start_new_ledger IS
     'Retires a ledger because the receiver, the source or the keys have changed, and replaces it with ledger_to_resume '
-    'or else with an empty one. `why` is the question that was answered. People can still find the rows of the retired '
-    'ledger.';
+    'or else with an empty one. `of_question` is the question that was answered. People can still find the rows of the '
+    'retired ledger.';
 
-CREATE OR REPLACE FUNCTION take_over_ledger(known row_records) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION take_over_ledger(this_ledger row_records) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     earlier row_records := (
         SELECT one
         FROM row_records AS one
-        WHERE destination_id = known.question_about::uuid
-          AND query = known.query
-          AND row_key = known.row_key
+        WHERE destination_id = this_ledger.question_about::uuid
+          AND query = this_ledger.query
+          AND row_key = this_ledger.row_key
           AND retired_at IS NULL
     );
 BEGIN
-    UPDATE row_records SET question = NULL, lacks_earlier_files = true WHERE id = known.id;
+    UPDATE row_records SET question = NULL, lacks_earlier_files = true WHERE id = this_ledger.id;
     IF earlier.id IS NOT NULL THEN
         -- The two destinations swap ledgers. The earlier one gets the empty, unconfirmed ledger, so its jobs wait for a
         -- person if it is ever used again. The empty query name avoids a unique violation during the swap.
-        UPDATE row_records SET query = '' WHERE id = known.id;
+        UPDATE row_records SET query = '' WHERE id = this_ledger.id;
         UPDATE row_records
-        SET destination_id = known.destination_id, send = known.send, receiver = known.receiver
+        SET destination_id = this_ledger.destination_id, send = this_ledger.send, receiver = this_ledger.receiver
         WHERE id = earlier.id;
         UPDATE row_records
         SET destination_id = earlier.destination_id, send = earlier.send, receiver = earlier.receiver,
             query = earlier.query
-        WHERE id = known.id;
+        WHERE id = this_ledger.id;
     END IF;
 END $$;
 REVOKE ALL ON FUNCTION take_over_ledger FROM PUBLIC;
@@ -13651,25 +14794,25 @@ COMMENT ON FUNCTION take_over_ledger IS
     'Gives a new destination the ledger of the destination that it replaces. If that has no ledger with the same query '
     'name and row key, jobs wait until a person has skipped the rows that were sent and confirmed the ledger.';
 
-CREATE OR REPLACE FUNCTION answer_ledger_question(destination uuid, asked text, is_yes boolean, person text, why text)
+CREATE OR REPLACE FUNCTION answer_ledger_question(destination uuid, of_question text, is_yes boolean, person text, why text)
 RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     ledger row_records;
 BEGIN
     PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
-    IF installation_in_recovery_mode() OR why_rows_wait(destination) IS DISTINCT FROM asked THEN
+    IF installation_in_recovery_mode() OR why_rows_wait(destination) IS DISTINCT FROM of_question THEN
         RETURN false;
     END IF;
     FOR ledger IN
         SELECT *
         FROM row_records AS one
-        WHERE destination_id = destination AND retired_at IS NULL AND why_ledger_waits(one) = asked
+        WHERE destination_id = destination AND retired_at IS NULL AND why_ledger_waits(one) = of_question
     LOOP
-        UPDATE row_records SET question = NULL WHERE id = ledger.id AND question = asked;
-        IF asked = 'takeover' THEN
+        UPDATE row_records SET question = NULL WHERE id = ledger.id AND question = of_question;
+        IF of_question = 'takeover' THEN
             PERFORM take_over_ledger(ledger) WHERE is_yes;
-        ELSIF asked = 'purged' AND is_yes THEN
+        ELSIF of_question = 'purged' AND is_yes THEN
             -- The partner has the old rows. An empty skip moves the watermark of the new scope past the purged ones.
             INSERT INTO row_batches (
                 record_id, kind, decided_by, reason, send, built_at, is_open, scope_digest, covers_until
@@ -13680,21 +14823,24 @@ BEGIN
             FROM (
                 SELECT DISTINCT scope_digest FROM row_batches WHERE record_id = ledger.id AND covers_until IS NOT NULL
             ) AS earlier;
-        ELSIF asked = 'purged' THEN
+        ELSIF of_question = 'purged' THEN
+            -- The partner lacks the old rows, so the new scope may read from the beginning.
             UPDATE row_records
             SET scopes_past_purge = scopes_past_purge || decode(question_about, 'hex')
             WHERE id = ledger.id;
         ELSIF is_yes AND ledger_to_resume(ledger) IS NULL THEN
+            -- Only the address or type has changed, so the ledger stays in use and adopts it.
             UPDATE row_records
             SET receiver = active_receiver(destination),
-                sources = CASE asked WHEN 'other_source' THEN sources || question_about ELSE sources END,
-                key_type = CASE asked WHEN 'other_key_type' THEN question_about ELSE key_type END
+                sources = CASE of_question WHEN 'other_source' THEN sources || question_about ELSE sources END,
+                key_type = CASE of_question WHEN 'other_key_type' THEN question_about ELSE key_type END
             WHERE id = ledger.id;
         ELSE
-            PERFORM start_new_ledger(ledger, asked);
+            PERFORM start_new_ledger(ledger, of_question);
         END IF;
     END LOOP;
     UPDATE row_records SET last_answer = is_yes WHERE destination_id = destination;
+    -- The limit keeps the transaction short. Further jobs go on at their next regular wake-up.
     PERFORM wake_job(id)
     FROM (
         SELECT id
@@ -13706,9 +14852,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION answer_ledger_question FROM PUBLIC;
 COMMENT ON FUNCTION answer_ledger_question IS
-    'Applies a person''s answer to the question `asked`, and wakes the destination''s queued jobs. Yes always means '
-    'that rows which were sent before still count as sent. Returns false in recovery mode, or if that question is not '
-    'the open one.';
+    'Applies a person''s answer to the question `of_question`, and wakes the destination''s queued jobs. Yes always '
+    'means that rows which were sent before still count as sent. Returns false in recovery mode, or if that question '
+    'is not the open one.';
 GRANT EXECUTE ON FUNCTION answer_ledger_question TO waybill_api;
 
 CREATE OR REPLACE FUNCTION last_ledger_decision(destination uuid) RETURNS boolean
@@ -13747,49 +14893,54 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 REVOKE ALL ON FUNCTION describe_ledger_question FROM PUBLIC;
 COMMENT ON FUNCTION describe_ledger_question IS
-    'Returns the facts behind the open question about a destination''s ledgers, such as the former and the new '
-    'receiver. Null if there is no question.';
+    'Returns the facts behind the open question about a destination''s ledgers, or null if there is none. `wait` is '
+    'its code, and `was` and `now` are the former and the new receiver, source or key type. was_used_before says that '
+    'an earlier ledger would be resumed. For a ledger that needs confirmation (earlier_files), write_offs counts the '
+    'rows written off in retired ledgers, and is_new says that the destination has never sent a file.';
 GRANT EXECUTE ON FUNCTION describe_ledger_question TO waybill_api, waybill_corrector, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION ledgers_with_same_question(destination uuid)
 RETURNS TABLE (other uuid, ledger integer, question text, about text)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    SELECT its.destination_id, its.id, own.question, own.question_about
-    FROM row_records AS own, row_records AS its
-    WHERE own.destination_id = destination
-      AND own.retired_at IS NULL
-      AND its.retired_at IS NULL
-      AND its.destination_id <> own.destination_id
-      AND own.question = why_rows_wait(own.destination_id)
+    SELECT theirs.destination_id, theirs.id, ours.question, ours.question_about
+    FROM row_records AS ours, row_records AS theirs
+    WHERE ours.destination_id = destination
+      AND ours.retired_at IS NULL
+      AND theirs.retired_at IS NULL
+      AND theirs.destination_id <> ours.destination_id
+      AND ours.question = why_rows_wait(ours.destination_id)
       -- The answer holds only for the same query and key. In a new database, one table can keep its keys while another
       -- starts again at 1.
-      AND (its.query, its.row_key) = (own.query, own.row_key)
+      AND (theirs.query, theirs.row_key) = (ours.query, ours.row_key)
+      -- The active versions of both destinations have identical queries.
       AND (
           SELECT count(DISTINCT query_digest) = 1 AND count(*) = 2
           FROM destination_versions
-          WHERE destination_id IN (own.destination_id, its.destination_id) AND in_force_since IS NOT NULL
+          WHERE destination_id IN (ours.destination_id, theirs.destination_id) AND in_force_since IS NOT NULL
       )
-      AND former_ledger(own, own.question_about) IS NULL
-      AND former_ledger(its, own.question_about) IS NULL
-      AND CASE own.question
+      AND former_ledger(ours, ours.question_about) IS NULL
+      AND former_ledger(theirs, ours.question_about) IS NULL
+      AND CASE ours.question
           WHEN 'other_source'
-              THEN its.sources && own.sources
-                  AND own.question_about <> ALL (its.sources)
-                  AND own.sources[1] <> 'renamed_query'
+              THEN theirs.sources && ours.sources
+                  AND ours.question_about <> ALL (theirs.sources)
+                  -- That placeholder (see sync_receiver) is about a changed query, and not about a database.
+                  AND ours.sources[1] <> 'renamed_query'
           WHEN 'other_key_type'
-              THEN its.key_type = own.key_type
-                  AND (its.question, its.question_about) = (own.question, own.question_about)
+              THEN theirs.key_type = ours.key_type
+                  AND (theirs.question, theirs.question_about) = (ours.question, ours.question_about)
       END
-      AND its.send <> 'all'
-      AND coalesce(why_rows_wait(its.destination_id) = own.question, true)
+      AND theirs.send <> 'all'
+      AND coalesce(why_rows_wait(theirs.destination_id) = ours.question, true)
+      -- One answer applies to all ledgers of the other destination, so it must have no question that this one lacks.
       AND NOT EXISTS (
           SELECT FROM row_records AS asking
-          WHERE destination_id = its.destination_id
+          WHERE destination_id = theirs.destination_id
             AND question IS NOT NULL
             AND NOT EXISTS (
                 SELECT FROM row_records AS alike
-                WHERE alike.destination_id = own.destination_id
+                WHERE alike.destination_id = ours.destination_id
                   AND (alike.query, alike.question, alike.question_about)
                       = (asking.query, asking.question, asking.question_about)
             )
@@ -13813,19 +14964,21 @@ COMMENT ON FUNCTION share_ledger_question IS
     'A person can then answer it there without waiting for a build.';
 GRANT EXECUTE ON FUNCTION share_ledger_question TO waybill_api;
 
-CREATE OR REPLACE FUNCTION owed_rows_of(own export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+CREATE OR REPLACE FUNCTION owed_rows_of(this_job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
-    batches row_batches[] := ARRAY(SELECT one FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS one);
+    batches row_batches[] := ARRAY(
+        SELECT one FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) AS one
+    );
     -- A row that an earlier build owes may be waiting in this job's own file or set. It must not be reported as being
     -- in a later file.
     own_batches bigint[] := ARRAY(
         SELECT batch.id
         FROM unnest(batches) AS batch
-        WHERE (SELECT created_at FROM export_jobs WHERE id = batch.job_id) <= own.created_at
+        WHERE (SELECT created_at FROM export_jobs WHERE id = batch.job_id) <= this_job.created_at
     );
 BEGIN
     RETURN jsonb_build_object(
-        'state', (delivery_state(own.tenant_id, owed_key(own))).state,
+        'state', (delivery_state(this_job.tenant_id, main_delivery_key(this_job))).state,
         'dropped', (SELECT coalesce(sum(rows_dropped), 0) FROM unnest(batches)),
         'withdrawn', (
             SELECT count(DISTINCT key)
@@ -13869,11 +15022,15 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION owed_rows_of FROM PUBLIC;
 COMMENT ON FUNCTION owed_rows_of IS
-    'Counts the rows that a job''s delivery owes, by reason, and those that its builder dropped or that were '
-    'withdrawn. OwedByDelivery in host/store/src/rows/of_job.rs describes the fields.';
+    'Describes the rows that a job''s delivery owes. `counts` has their number for each reason, and `surplus` how many '
+    'of them were never in its file. `dropped` counts the rows that its builder dropped, and `withdrawn` those that '
+    'were withdrawn. `state` is the delivery''s state. is_known says that a build has read all its rows, and '
+    'has_counted that it has taken rows which an active ledger tracks.';
 
 CREATE OR REPLACE FUNCTION amounts_between(batch bigint, first integer, until integer)
 RETURNS TABLE (currency text, decimals integer, rows integer, amount numeric) LANGUAGE sql STABLE AS $$
+    -- `>> 10` divides by the chunk size of 1,024, and `& ~1023` rounds down to a multiple of it. Adding 1023 first
+    -- rounds up instead.
     SELECT currency, decimals, rows, amount
     FROM row_sums
     WHERE batch_id = batch AND chunk >= (first + 1023) >> 10 AND chunk < until >> 10
@@ -13893,16 +15050,17 @@ COMMENT ON FUNCTION amounts_between IS
     '`until`. They are the stored sums of the whole chunks of 1,024 rows in that range, and the single amounts before '
     'and after those.';
 
-CREATE OR REPLACE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums jsonb) LANGUAGE sql STABLE AS $$
+CREATE OR REPLACE FUNCTION sums_of(of_jobs export_jobs[]) RETURNS TABLE (sums jsonb) LANGUAGE sql STABLE AS $$
     -- The range of positions that each file has in each batch. `unnamed` is the verdict on rows that no answer names.
     WITH file AS MATERIALIZED (
         SELECT batch.id AS batch_id, batch.query, bounds.*, job_parts.parts, said.*,
                answers.pending_rows > 0 AS has_pending_rows,
-               -- If the answers name many rows, reading all rows in order is cheaper than looking up each named one.
+               -- If the answers name more than a quarter of the rows, reading all rows in order is cheaper than looking
+               -- up each named one.
                coalesce(said.unnamed IS NULL AND answers.accepted_rows * 4 > answers.total_rows, false) AS names_many
-        FROM unnest(senders) AS sender
-        LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = sender.id OFFSET 0) AS answers ON true
-        CROSS JOIN LATERAL (SELECT array_agg((part).id) AS parts FROM parts_of_job(sender.id)) AS job_parts
+        FROM unnest(of_jobs) AS file_job
+        LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = file_job.id OFFSET 0) AS answers ON true
+        CROSS JOIN LATERAL (SELECT array_agg((part).id) AS parts FROM parts_of_job(file_job.id)) AS job_parts
         CROSS JOIN LATERAL (
             SELECT is_clear AND answers.result <> 'refused' AS is_judged_by_row,
                    CASE
@@ -13910,13 +15068,15 @@ CREATE OR REPLACE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums js
                        WHEN answers.result = 'refused' THEN 'refused'
                        WHEN NOT answers.accepts_the_rest THEN NULL
                        WHEN answers.refused_rows = 0 THEN 'accepted'
-                       WHEN NOT EXISTS (SELECT FROM refused_rows_in_ledger(sender.id) WHERE record_id IS NULL)
+                       -- If the partner refuses a key that the file did not have, any row may be meant.
+                       WHEN NOT EXISTS (SELECT FROM refused_rows_in_ledger(file_job.id) WHERE record_id IS NULL)
                            THEN 'accepted'
                    END AS unnamed
+            -- The answers are clear if they do not both accept and refuse the file or one of its rows.
             FROM coalesce(NOT answers.is_disputed AND answers.disputed_rows = 0, false) AS is_clear
             OFFSET 0
         ) AS said
-        CROSS JOIN rows_in_file_of(sender) AS carried
+        CROSS JOIN rows_in_file_of(file_job) AS carried
         CROSS JOIN LATERAL (
             SELECT id, built_at, rows_read, (SELECT query FROM row_records WHERE id = record_id)
             FROM row_batches
@@ -13929,13 +15089,13 @@ CREATE OR REPLACE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums js
         WHERE batch.built_at IS NOT NULL AND bounds.first < bounds.until
     ),
     -- The rows whose verdict may differ from that of their file's unnamed rows.
-    named AS (
-        SELECT file.batch_id, file.query, own.position, own.currency, own.amount,
+    named_row AS (
+        SELECT file.batch_id, file.query, priced.position, priced.currency, priced.amount,
                -- This is verdict_of_row, without reading the job's answers again for each row.
                max(coalesce(
                    (
                        SELECT nullif(result, CASE WHEN NOT has_pending_rows THEN 'received' END)
-                       FROM findings_about(own.key)
+                       FROM findings_about(priced.key)
                        WHERE part_id + 0 = ANY (parts) AND NOT is_group
                        ORDER BY severity(result) DESC LIMIT 1
                    ),
@@ -13972,9 +15132,9 @@ CREATE OR REPLACE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums js
             ) AS found
             WHERE entry.position >= first AND entry.position < until
             OFFSET 0
-        ) AS own
+        ) AS priced
         WHERE is_judged_by_row
-        GROUP BY file.batch_id, file.query, own.position, own.currency, own.amount
+        GROUP BY file.batch_id, file.query, priced.position, priced.currency, priced.amount
     ),
     -- Several files of a set can have the same row, which must count once, with the worst of their verdicts. So this
     -- sweeps over the positions of each batch. `step` is 1 where a file begins, -1 where it ends, and 0 at a named row,
@@ -13990,7 +15150,7 @@ CREATE OR REPLACE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums js
                sum(step) FILTER (WHERE unnamed = 'accepted') OVER walk > accepting_files AS is_accepted_unnamed
         FROM (
             SELECT batch_id, query, position, currency, amount, verdict, accepting_files, 0 AS step, NULL AS unnamed
-            FROM named
+            FROM named_row
             UNION ALL
             SELECT batch_id, query, edge.position, NULL, NULL, NULL, NULL, edge.step, unnamed
             FROM file, LATERAL (VALUES (first, 1), (until, -1)) AS edge (position, step)
@@ -14016,6 +15176,8 @@ CREATE OR REPLACE FUNCTION sums_of(senders export_jobs[]) RETURNS TABLE (sums js
                (sum(amount) FILTER (WHERE verdict = 'accepted'))::text AS accepted,
                (sum(amount) FILTER (WHERE verdict = 'refused'))::text AS refused
         FROM (
+            -- Grouping by the number of decimals too keeps a row that was moved to another verdict from adding decimal
+            -- places to the sum that it has left.
             SELECT query, currency, verdict, sum(rows) AS rows, sum(amount) AS amount
             FROM term
             GROUP BY query, currency, verdict, decimals
@@ -14049,6 +15211,7 @@ LANGUAGE sql STABLE AS $$
              FROM public.owed_rows_in(ledger.id)
              UNION ALL
              -- The rows of files that did not arrive are owed even before the next build adds them to `row_debts`.
+             -- `held <> applied` marks a batch whose entries do not yet reflect its outcome.
              SELECT one.id, 'due', NULL, NULL
              FROM public.row_batches AS one, public.rows_to_owe_again(one) AS positions,
                   LATERAL (
@@ -14069,7 +15232,7 @@ COMMENT ON FUNCTION owed_rows_at IS
     'Returns the rows that a destination owes, each with the batch that found it. `words` has the values of the key if '
     'they are stored, and `cause` the builder''s error for an invalid row.';
 
-CREATE OR REPLACE FUNCTION list_owed_rows(destination uuid, most integer) RETURNS jsonb
+CREATE OR REPLACE FUNCTION list_owed_rows(destination uuid, max_items integer) RETURNS jsonb
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT coalesce(
         jsonb_agg(jsonb_build_object(
@@ -14091,13 +15254,13 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         SELECT query, batch, why, words, cause, count(*)
         FROM owed_rows_at(destination)
         GROUP BY query, batch, why, words, cause
-        ORDER BY why IN ('due', 'on_its_way'), batch, length(words::text), words LIMIT most
+        ORDER BY why IN ('due', 'on_its_way'), batch, length(words::text), words LIMIT max_items
     ) AS listed
 $$;
 REVOKE ALL ON FUNCTION list_owed_rows FROM PUBLIC;
 COMMENT ON FUNCTION list_owed_rows IS
-    'Lists the owed rows of a destination in up to `most` items, beginning with those that need a person. Rows whose '
-    'keys are not stored are counted by file.';
+    'Lists the owed rows of a destination in up to max_items items, beginning with those that need a person. Rows '
+    'whose keys are not stored are grouped by batch and reason, and `rows` is their number.';
 GRANT EXECUTE ON FUNCTION list_owed_rows TO waybill_api;
 
 CREATE OR REPLACE FUNCTION describe_ledger_of(destination uuid) RETURNS jsonb
@@ -14125,8 +15288,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 REVOKE ALL ON FUNCTION describe_ledger_of FROM PUBLIC;
 COMMENT ON FUNCTION describe_ledger_of IS
-    'Returns the number of rows that a destination owes for each reason, the watermark of each query, and the result '
-    'of the last balance.';
+    'Returns the number of rows that a destination owes for each reason (`owed`), the next :delivered_until of each '
+    'query for its latest scope, and the time, figures and summary of the last balance.';
 GRANT EXECUTE ON FUNCTION describe_ledger_of TO waybill_api, waybill_reader, waybill_worker;
 
 CREATE OR REPLACE FUNCTION look_up_rows(keys uuid[]) RETURNS jsonb
@@ -14139,7 +15302,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                 ELSE coalesce(standing, 'not_on_record')
             END,
             'job', job,
-            'delivery_key', (SELECT owed_key(one) FROM export_jobs AS one WHERE id = job),
+            'delivery_key', (SELECT main_delivery_key(one) FROM export_jobs AS one WHERE id = job),
             'verdict', (SELECT (verdict_of_row(job, keys[place])).result FROM job_answers WHERE job_id = job)
         )
         ORDER BY place
@@ -14155,7 +15318,7 @@ COMMENT ON FUNCTION look_up_rows IS
     'is not_on_record if a row is neither in the ledger nor owed.';
 GRANT EXECUTE ON FUNCTION look_up_rows TO waybill_api;
 
-CREATE OR REPLACE FUNCTION row_findings() RETURNS TABLE (kind text, destination uuid, subject text, why text)
+CREATE OR REPLACE FUNCTION doctor_notes_on_rows() RETURNS TABLE (kind text, destination uuid, subject text, why text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp ROWS 10 AS $$
 BEGIN
     RETURN QUERY
@@ -14167,6 +15330,7 @@ BEGIN
     SELECT DISTINCT 'rows_to_follow', keyed.id, query, NULL::text
     FROM keyed
     JOIN row_records AS ledger ON destination_id = keyed.id AND retired_at IS NULL
+    -- `has_debts` marks a batch that may have owed rows. Queued pieces are passed over only to save time.
     JOIN row_batches AS batch ON record_id = ledger.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
     WHERE enabled AND (SELECT true FROM rows_owed_by(batch) WHERE NOT needs_person AND NOT is_carried LIMIT 1)
     UNION ALL
@@ -14188,13 +15352,13 @@ BEGIN
     JOIN destinations ON id = destination_id
     WHERE notes.kind = 'source_in_doubt' AND NOT is_retired(id);
 END $$;
-REVOKE ALL ON FUNCTION row_findings FROM PUBLIC;
-COMMENT ON FUNCTION row_findings IS
-    'Returns the doctor''s notes about rows and sources. Findings that need a person are in open_concerns instead. The '
-    'kinds are rows_to_follow (owed rows wait for the next file), deletions_unsent (send = "changes" does not report '
-    'deleted rows), no_balance (no daily balance is set), query_unchecked (a query has an error that is not certain) '
-    'and source_in_doubt (a build has left a note about its source).';
-GRANT EXECUTE ON FUNCTION row_findings TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+REVOKE ALL ON FUNCTION doctor_notes_on_rows FROM PUBLIC;
+COMMENT ON FUNCTION doctor_notes_on_rows IS
+    'Returns the notes about rows and sources that `waybill doctor` shows. Those that need a person are in '
+    'open_concerns instead. The kinds are rows_to_follow (owed rows wait for the next file), deletions_unsent (send = '
+    '"changes" does not report deleted rows), no_balance (no daily balance is set), query_unchecked (a query has an '
+    'error that is not certain) and source_in_doubt (a build has left a note about its source).';
+GRANT EXECUTE ON FUNCTION doctor_notes_on_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION unknown_rows(keys uuid[]) RETURNS uuid[]
@@ -14226,11 +15390,12 @@ BEGIN
         -- waiting for the ledger's lock, which would be a deadlock.
         CONTINUE WHEN EXISTS (
             SELECT FROM problems
-            WHERE tenant_id = refused.tenant_id AND delivery_key = owed_key(refused) AND closed_at IS NULL
+            WHERE tenant_id = refused.tenant_id AND delivery_key = main_delivery_key(refused) AND closed_at IS NULL
         );
+        -- main_delivery_key is the job's delivery key or, for a member of a set, that of the set.
         INSERT INTO problems (tenant_id, destination_id, delivery_key, is_about_rows)
-        SELECT refused.tenant_id, refused.destination_id, owed_key(refused), true
-        FROM delivery_state(refused.tenant_id, owed_key(refused))
+        SELECT refused.tenant_id, refused.destination_id, main_delivery_key(refused), true
+        FROM delivery_state(refused.tenant_id, main_delivery_key(refused))
         WHERE state IN ('rows_refused', 'contradicted')
         ON CONFLICT DO NOTHING;
     END LOOP;
@@ -14240,7 +15405,7 @@ COMMENT ON FUNCTION reopen_refusals IS
     'Reopens the problems of the files of a batch that the partner has refused wholly or partly. A newer version of a '
     'refused row closes such a problem, so it must open again if that version does not arrive.';
 
-CREATE OR REPLACE FUNCTION choose_current(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+CREATE OR REPLACE FUNCTION choose_current_entries(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     revived bigint[];
 BEGIN
@@ -14269,18 +15434,19 @@ BEGIN
     FROM chosen;
     PERFORM reopen_refusals(batch) FROM row_batches AS batch WHERE id = ANY (revived);
 END $$;
-REVOKE ALL ON FUNCTION choose_current FROM PUBLIC;
-COMMENT ON FUNCTION choose_current IS
+REVOKE ALL ON FUNCTION choose_current_entries FROM PUBLIC;
+COMMENT ON FUNCTION choose_current_entries IS
     'Makes the latest active entry of each of these rows its current one. An entry is active if its row has arrived or '
     'still may, and no person has marked it to be sent again.';
 
 CREATE OR REPLACE FUNCTION apply_row_batch(batch row_batches) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
+    -- The positions in which `held` and `applied` differ. One call handles the first chunk that has any.
     stale int4multirange := (
         (batch.held - batch.applied) + (batch.applied - batch.held)
     ) * int4multirange(int4range(0, batch.rows_read));
     chunk integer := lower(stale) >> 14;
-    part int4multirange := stale * int4multirange(int4range(chunk << 14, (chunk + 1) << 14));
+    stale_part int4multirange := stale * int4multirange(int4range(chunk << 14, (chunk + 1) << 14));
     keys uuid[];
 BEGIN
     IF isempty(stale) OR batch.rows_taken = 0 THEN
@@ -14288,14 +15454,14 @@ BEGIN
         RETURN;
     END IF;
     keys := ARRAY(
-        SELECT key FROM row_entries WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ part
+        SELECT key FROM row_entries WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ stale_part
     );
     PERFORM owe_again(batch, array_agg(key), array_agg(digest))
     FROM row_entries
     WHERE batch.counts_debts
       AND batch_id = batch.id
       AND position >> 14 = chunk
-      AND position <@ (part - batch.held)
+      AND position <@ (stale_part - batch.held)
       AND released_by IS NULL;
     -- Only a file that has passed cutoff 2, the authorization to send, can later turn out to have arrived, so the
     -- entries of other files can be deleted. Those of a file that an approver has refused stay, to be compared with the
@@ -14305,20 +15471,20 @@ BEGIN
        AND NOT is_batch_of_piece(batch)
     THEN
         DELETE FROM row_entries
-        WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ (part - batch.held);
+        WHERE batch_id = batch.id AND position >> 14 = chunk AND position <@ (stale_part - batch.held);
         DELETE FROM row_labels
         WHERE batch_id = batch.id
-          AND position >= lower(part)
-          AND position < upper(part)
-          AND position <@ (part - batch.held);
+          AND position >= lower(stale_part)
+          AND position < upper(stale_part)
+          AND position <@ (stale_part - batch.held);
         -- Move the amounts to the owed rows. This is an update written as an upsert, so that each owed row is found
         -- through the index. It never inserts a row.
         WITH gone AS (
             DELETE FROM row_amounts
             WHERE batch_id = batch.id
-              AND position >= lower(part)
-              AND position < upper(part)
-              AND position <@ (part - batch.held)
+              AND position >= lower(stale_part)
+              AND position < upper(stale_part)
+              AND position <@ (stale_part - batch.held)
             RETURNING *
         )
         INSERT INTO row_debts (key, batch_id, owed_by, why, seen_by, amount, currency)
@@ -14328,41 +15494,48 @@ BEGIN
         ON CONFLICT (key) DO UPDATE
         SET amount = excluded.amount, currency = excluded.currency;
     END IF;
-    PERFORM choose_current(keys);
+    PERFORM choose_current_entries(keys);
     PERFORM link_owed_rows(batch.record_id, keys);
-    UPDATE row_batches SET applied = (applied - part) + (held * part) WHERE id = batch.id;
+    UPDATE row_batches SET applied = (applied - stale_part) + (held * stale_part) WHERE id = batch.id;
 END $$;
 REVOKE ALL ON FUNCTION apply_row_batch FROM PUBLIC;
 COMMENT ON FUNCTION apply_row_batch IS
     'Applies a change of a batch''s held positions to at most 16,384 of its rows. Rows that did not arrive become owed '
     'again, and the current entry of each row is chosen anew.';
 
-CREATE OR REPLACE FUNCTION review_row_batch(named bigint, may_return boolean) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION review_row_batch(of_batch bigint, may_owe_again boolean) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    batch row_batches := (SELECT one FROM row_batches AS one WHERE id = named);
+    batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
     batch_status record := status_of_batch(batch);
-    read int4multirange := int4multirange(int4range(0, batch.rows_read));
+    read_positions int4multirange := int4multirange(int4range(0, batch.rows_read));
 BEGIN
-    IF NOT may_return THEN
+    IF NOT may_owe_again THEN
         batch_status.held := batch_status.held + batch.held;
         batch_status.is_open := true;
     END IF;
     -- If the batch does not track owed rows, only an earlier watermark makes the query find its undelivered rows again.
-    IF NOT batch.counts_debts AND batch.rows_taken > 0 AND NOT isempty((batch.held - batch_status.held) * read) THEN
+    IF NOT batch.counts_debts AND batch.rows_taken > 0
+       AND NOT isempty((batch.held - batch_status.held) * read_positions)
+    THEN
         PERFORM rewind_watermark(batch);
     END IF;
     UPDATE row_batches
     SET held = batch_status.held, is_open = batch_status.is_open,
+        -- `covers_until` is the time to which the batch moves the watermark. A build that ended before it had read all
+        -- rows must not move it.
         covers_until = CASE WHEN built_at IS NOT NULL OR batch_status.is_open THEN covers_until END,
+        -- Rows that the builder dropped need no attention if the whole file is owed again.
         rows_dropped = CASE WHEN isempty(batch_status.held) THEN 0 ELSE rows_dropped END,
         returned_at = CASE WHEN held <@ batch_status.held THEN returned_at ELSE clock_timestamp() END,
-        revived_at = CASE WHEN isempty((batch_status.held - held) * read) THEN revived_at ELSE clock_timestamp() END
-    WHERE id = named AND (held, is_open) <> (batch_status.held, batch_status.is_open);
+        revived_at = CASE
+            WHEN isempty((batch_status.held - held) * read_positions) THEN revived_at ELSE clock_timestamp()
+        END
+    WHERE id = of_batch AND (held, is_open) <> (batch_status.held, batch_status.is_open);
 END $$;
 REVOKE ALL ON FUNCTION review_row_batch FROM PUBLIC;
 COMMENT ON FUNCTION review_row_batch IS
-    'Stores the status of the batch `named`, as it follows from the state of its jobs. If may_return is false, the '
-    'batch stays open and gives up no rows, so that a replacement can still send them from the kept file.';
+    'Stores the status of a batch, as it follows from the state of its jobs. If may_owe_again is false, the batch '
+    'stays open and none of its rows becomes owed again, so that a replacement can still send them from the kept file.';
 
 CREATE OR REPLACE FUNCTION reopen_rows(tenant uuid, destination uuid, of_key text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -14375,17 +15548,17 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION reopen_rows FROM PUBLIC;
 COMMENT ON FUNCTION reopen_rows IS
-    'Reviews the batches of a delivery whose recorded outcome was corrected or is disputed. Rows that may have arrived '
-    'count as sent again immediately, without waiting for the next build.';
+    'Reviews the batches of the delivery with the key of_key, after its recorded outcome was corrected or '
+    'contradicted. Rows that may have arrived count as already sent at once, without waiting for the next build.';
 
-CREATE OR REPLACE FUNCTION update_owed_rows(of_record integer) RETURNS boolean LANGUAGE plpgsql SET enable_seqscan = off AS $$
+CREATE OR REPLACE FUNCTION update_owed_rows(of_ledger integer) RETURNS boolean LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     batch row_batches;
     delivered record;
     handled bigint := 0;
     removed bigint;
 BEGIN
-    FOR batch IN SELECT * FROM row_batches WHERE record_id = of_record AND held <> applied LOOP
+    FOR batch IN SELECT * FROM row_batches WHERE record_id = of_ledger AND held <> applied LOOP
         PERFORM apply_row_batch(batch);
         -- One call can handle many small batches. The overhead of each batch is about the cost of 64 rows.
         handled := handled + batch.rows_taken + 64;
@@ -14393,10 +15566,12 @@ BEGIN
     END LOOP;
     IF handled > 0 THEN
         RETURN true;
-    ELSIF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_record AND has_debts) THEN
+    ELSIF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_ledger AND has_debts) THEN
         RETURN false;
     END IF;
-    FOR delivered IN SELECT * FROM batches_delivering_owed_rows(of_record) LOOP
+    -- Delete the owed rows that a later file has delivered. `payer` is the id of that file's batch, to which
+    -- `carried_by` points. The limits in this function keep each call, and so the lock on the ledger, short.
+    FOR delivered IN SELECT * FROM batches_delivering_owed_rows(of_ledger) LOOP
         DELETE FROM row_debts
         WHERE ctid = ANY (ARRAY(
             SELECT ctid FROM row_debts WHERE carried_by = delivered.payer AND position <@ delivered.arrived LIMIT 65536
@@ -14408,13 +15583,14 @@ BEGIN
     IF handled > 0 THEN
         RETURN true;
     END IF;
+    -- A batch keeps `has_debts` while it has rows that its builder dropped, because those still need attention.
     UPDATE row_batches AS origin
     SET has_debts = false
-    WHERE record_id = of_record
+    WHERE record_id = of_ledger
       AND has_debts
       AND rows_dropped = 0
       AND (SELECT true FROM row_debts WHERE batch_id = origin.id LIMIT 1) IS NULL;
-    PERFORM report_stuck_owed_rows(of_record);
+    PERFORM report_stuck_owed_rows(of_ledger);
     RETURN false;
 END $$;
 REVOKE ALL ON FUNCTION update_owed_rows FROM PUBLIC;
@@ -14425,14 +15601,16 @@ COMMENT ON FUNCTION update_owed_rows IS
 CREATE OR REPLACE FUNCTION note_search_terms(of_batch bigint, columns text[], terms uuid[], keys uuid[]) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
+    this_batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
 BEGIN
+    -- `searchable_since` maps each find_by column to the time since which its values are recorded. It is rewritten only
+    -- if the set of columns has changed, so that most calls do not lock the ledger.
     UPDATE row_records
     SET searchable_since = (
-        SELECT jsonb_object_agg(name, coalesce(searchable_since -> name, to_jsonb(own.began_at)))
+        SELECT jsonb_object_agg(name, coalesce(searchable_since -> name, to_jsonb(this_batch.began_at)))
         FROM unnest(columns) AS name
     )
-    WHERE id = own.record_id AND (searchable_since ?& columns AND searchable_since - columns = '{}') IS NOT TRUE;
+    WHERE id = this_batch.record_id AND (searchable_since ?& columns AND searchable_since - columns = '{}') IS NOT TRUE;
     -- A build and a balance may insert the same terms concurrently. Both insert in sorted order, so they cannot
     -- deadlock.
     INSERT INTO row_search_terms (term, key)
@@ -14454,18 +15632,20 @@ REVOKE ALL ON FUNCTION rows_with_terms FROM PUBLIC;
 COMMENT ON FUNCTION rows_with_terms IS 'Returns the key digests of up to 100 rows for each of these search terms.';
 GRANT EXECUTE ON FUNCTION rows_with_terms TO waybill_api;
 
-CREATE OR REPLACE FUNCTION batches_with_row(digest uuid) RETURNS SETOF row_batches
+CREATE OR REPLACE FUNCTION batches_with_row(key_digest uuid) RETURNS SETOF row_batches
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 ROWS 2 AS $$
 BEGIN
     RETURN QUERY
+    -- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it runs as written, and looks
+    -- up each batch by its id.
     SELECT batch.*
     FROM (
-        SELECT batch_id FROM entries_of_row(digest)
+        SELECT batch_id FROM entries_of_row(key_digest)
         UNION
-        SELECT batch_id FROM row_debts WHERE key = batches_with_row.digest
+        SELECT batch_id FROM row_debts WHERE key = batches_with_row.key_digest
         UNION
-        SELECT batch_id FROM withdrawn_rows WHERE key = digest
+        SELECT batch_id FROM withdrawn_rows WHERE key = key_digest
     ) AS found, LATERAL (SELECT * FROM row_batches WHERE id = found.batch_id OFFSET 0) AS batch;
 END $$;
 REVOKE ALL ON FUNCTION batches_with_row FROM PUBLIC;
@@ -14473,29 +15653,32 @@ COMMENT ON FUNCTION batches_with_row IS
     'Returns the batches that have taken the row with this key digest, or that found it and left it owed or withdrawn.';
 GRANT EXECUTE ON FUNCTION batches_with_row TO waybill_api, waybill_worker;
 
-CREATE OR REPLACE FUNCTION mark_rows_to_send_again(of_record integer, keys uuid[], person text, why text) RETURNS integer
+CREATE OR REPLACE FUNCTION mark_rows_to_send_again(of_ledger integer, keys uuid[], person text, why text) RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     decision_batch bigint;
     holders bigint[];
     marked_rows integer;
-    places int4multirange[];
+    holder_positions int4multirange[];
 BEGIN
-    PERFORM FROM row_records WHERE id = of_record FOR NO KEY UPDATE;
+    PERFORM FROM row_records WHERE id = of_ledger FOR NO KEY UPDATE;
     INSERT INTO row_batches (record_id, kind, decided_by, reason, send, built_at, is_open, counts_debts)
     SELECT id, 'release', person, why, send, clock_timestamp(), false, true
     FROM row_records
-    WHERE id = of_record
+    WHERE id = of_ledger
     RETURNING id
     INTO decision_batch;
     -- A row that has arrived may still be listed as owed from before. Remove that, because the row is owed anew from
-    -- this decision.
-    DELETE FROM row_debts AS owed_row USING batches_delivering_owed_rows(of_record)
+    -- this decision. `payer` is the batch that has delivered the row. `+ 0` keeps the planner from using the index on
+    -- `carried_by`, so that rows are found by their keys.
+    DELETE FROM row_debts AS owed_row USING batches_delivering_owed_rows(of_ledger)
     WHERE key = ANY (keys) AND carried_by + 0 = payer AND owed_row.position <@ arrived;
     DELETE FROM changed_rows WHERE key = ANY (keys);
     PERFORM make_due(keys);
+    -- Under send = "all", the ledger filters nothing and tracks no owed rows, so only an earlier watermark makes the
+    -- query return the rows again.
     PERFORM CASE
-        WHEN filters_sent_rows(of_record) THEN owe_again(batch, latest.owed, latest.digests)
+        WHEN filters_sent_rows(of_ledger) THEN owe_again(batch, latest.owed, latest.digests)
         ELSE rewind_watermark(batch)
     END
     FROM (
@@ -14505,7 +15688,9 @@ BEGIN
         GROUP BY batch_id
     ) AS latest
     JOIN row_batches AS batch ON batch.id = latest.batch_id;
-    WITH freed AS (
+    -- Mark every entry by which one of the rows counts as sent. Current and earlier entries are read separately,
+    -- because each kind has its own partial index.
+    WITH marked AS (
         UPDATE row_entries AS entry
         SET released_by = decision_batch, is_current = false
         WHERE ctid = ANY (ARRAY(
@@ -14526,16 +15711,19 @@ BEGIN
           AND position <@ (SELECT held FROM row_batches WHERE id = entry.batch_id)
         RETURNING key, batch_id, position
     )
-    SELECT array_agg(batch_id), array_agg(positions), (SELECT count(DISTINCT key) FROM freed)
-    INTO holders, places, marked_rows
+    SELECT array_agg(batch_id), array_agg(positions), (SELECT count(DISTINCT key) FROM marked)
+    INTO holders, holder_positions, marked_rows
     FROM (
-        SELECT batch_id, range_agg(int4range(position, position + 1)) AS positions FROM freed GROUP BY batch_id
+        SELECT batch_id, range_agg(int4range(position, position + 1)) AS positions FROM marked GROUP BY batch_id
     ) AS holder;
-    -- The audit entry takes the decision to the journals. In recovery mode, the decision is being restored from a
-    -- journal, which already has it.
-    PERFORM note_write_off(holder, positions, person, why, true)
-    FROM unnest(holders, places) AS one (holder, positions)
+    -- Add the decision to the audit log, from which hosts copy it to their journals. The last argument says that the
+    -- rows are sent again, and not written off. In recovery mode, the decision is being restored from a journal, which
+    -- already has it.
+    PERFORM audit_row_decision(holder, positions, person, why, true)
+    FROM unnest(holders, holder_positions) AS one (holder, positions)
     WHERE NOT installation_in_recovery_mode();
+    -- `was_passed` makes the guard at cutoff 2 check the rows of these batches, so that a waiting file which has one of
+    -- them is not sent as well.
     UPDATE row_batches SET was_passed = true WHERE id = ANY (holders);
     -- A running build may already have filtered these rows out as sent. Advancing `seen_by` keeps it from marking them
     -- as missing from the query when it ends.
@@ -14560,7 +15748,8 @@ DECLARE
     label_doubt text;
 BEGIN
     -- These locks keep builds from taking a row, and answers from changing its result, between selecting the rows and
-    -- marking them.
+    -- marking them. The advisory lock is the one under which a job's answers are summed up (sql/answers/verdicts.sql).
+    -- The seed 71 only sets it apart from other locks on the same id.
     PERFORM FROM row_records WHERE destination_id = job.destination_id ORDER BY id FOR NO KEY UPDATE;
     PERFORM pg_advisory_xact_lock(hashtextextended(of_job::text, 71));
     SELECT * INTO answer_summary FROM job_answers WHERE job_id = job.id;
@@ -14585,9 +15774,9 @@ BEGIN
     IF outcome <> 'Released' THEN
         released := 0;
     ELSIF person IS NOT NULL THEN
-        PERFORM mark_rows_to_send_again(record_id, digests, person, why)
+        PERFORM mark_rows_to_send_again(record_id, keys, person, why)
         FROM (
-            SELECT record_id, array_agg(row_digest) AS digests
+            SELECT record_id, array_agg(row_digest) AS keys
             FROM refused_rows_in_ledger(job.id)
             WHERE is_current AND NOT is_disputed AND (selected IS NULL OR row_digest IN (SELECT unnest(selected)))
             GROUP BY record_id
@@ -14600,9 +15789,10 @@ COMMENT ON FUNCTION send_refused_rows_again IS
     'If person is null, it only counts them. `released` counts the marked rows, released_before those that were '
     'already marked or sent again, `disputed` those on which the answers disagree, and not_on_record those that the '
     'ledger does not have in this file. The outcome is Released, or says why nothing was marked: ReadDifferently (a '
-    'second reading of an answer awaits review), WhollyRefused (the file was refused as a whole), Disputed, SendsAll '
-    '(the query has send = "all"), NothingToRelease, NotCompleted, a code of doubt_about_labels, or BeforeLoss (a '
-    'restore may have lost later deliveries).';
+    'second reading of an answer awaits review), WhollyRefused (the file was refused as a whole), Disputed (the '
+    'partner has both refused the whole file and accepted some of it), SendsAll (the query has send = "all"), '
+    'NothingToRelease, NotCompleted (the job is not recorded as delivered), a code of doubt_about_labels (the labels '
+    'may point to the wrong rows), or BeforeLoss (a restore may have lost later deliveries).';
 GRANT EXECUTE ON FUNCTION send_refused_rows_again TO waybill_api;
 
 CREATE OR REPLACE FUNCTION cancel_sending_again(job export_jobs, keys uuid[], accepted_times timestamptz[]) RETURNS void
@@ -14633,30 +15823,31 @@ COMMENT ON FUNCTION cancel_sending_again IS
     'accepted them or did not refuse them. A decision is canceled only if it was made before the row''s time in '
     'accepted_times, and no build has taken the row since.';
 
-CREATE OR REPLACE FUNCTION send_unconfirmed_rows_again(named uuid, person text, why text) RETURNS integer
+CREATE OR REPLACE FUNCTION send_unconfirmed_rows_again(of_job uuid, person text, why text) RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
-    PERFORM FROM row_records WHERE destination_id = own.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM row_records WHERE destination_id = this_job.destination_id ORDER BY id FOR NO KEY UPDATE;
     RETURN (
         SELECT coalesce(sum(mark_rows_to_send_again(record_id, keys, person, why)), 0)
         FROM (
             SELECT (SELECT record_id FROM row_batches WHERE id = batch_id), array_agg(key) AS keys
-            FROM (SELECT * FROM unconfirmed_entries(own) LIMIT 16384) AS entry
+            FROM (SELECT * FROM unconfirmed_entries(this_job) LIMIT 16384) AS entry
             GROUP BY batch_id
         ) AS chosen
-        WHERE NOT set_can_be_completed(set_of(own))
+        WHERE NOT set_can_be_completed(set_of(this_job))
     );
 END $$;
 REVOKE ALL ON FUNCTION send_unconfirmed_rows_again FROM PUBLIC;
 COMMENT ON FUNCTION send_unconfirmed_rows_again IS
-    'For a set that was given up, marks up to 16,384 rows of its delivered but unconfirmed files to be sent again. '
-    '`named` is a job of the set. Call it until it returns 0.';
+    'For a set that was given up before it was complete, marks up to 16,384 rows of the files that did arrive to be '
+    'sent again. The partner may not have imported those files, because it waits for the set''s last file. of_job is a '
+    'job of the set. Nothing is marked while the set can still be completed. Call it until it returns 0.';
 GRANT EXECUTE ON FUNCTION send_unconfirmed_rows_again TO waybill_api;
 
 CREATE OR REPLACE FUNCTION row_in_file(
-    of_job uuid, wanted uuid, OUT query text, OUT amount text, OUT currency text, OUT is_skipped boolean
+    of_job uuid, key_digest uuid, OUT query text, OUT amount text, OUT currency text, OUT is_skipped boolean
 )
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 BEGIN
@@ -14666,9 +15857,9 @@ BEGIN
                WHERE id = (SELECT record_id FROM row_batches WHERE id = entry.batch_id)
            ),
            sent.amount, sent.currency,
-           CASE WHEN NOT entry.is_current THEN (batch_of_sent_row(wanted)).kind = 'skip' END
+           CASE WHEN NOT entry.is_current THEN (batch_of_sent_row(key_digest)).kind = 'skip' END
     INTO query, amount, currency, is_skipped
-    FROM (SELECT * FROM entries_of_row(wanted) OFFSET 0) AS entry
+    FROM (SELECT * FROM entries_of_row(key_digest) OFFSET 0) AS entry
     JOIN rows_in_file_of((SELECT job FROM export_jobs AS job WHERE id = of_job)) AS carried
         ON carried.batch_id = entry.batch_id AND entry.position <@ carried.positions
     LEFT JOIN LATERAL (
@@ -14685,7 +15876,7 @@ GRANT EXECUTE ON FUNCTION row_in_file TO waybill_api;
 CREATE OR REPLACE FUNCTION invalid_rows_of(of_job uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
     RETURN (
         SELECT coalesce(
@@ -14697,7 +15888,9 @@ BEGIN
         )
         FROM (
             SELECT DISTINCT one.key, (SELECT query FROM row_records WHERE id = batch.record_id)
-            FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS batch, rows_owed_by(batch) AS one
+            -- main_delivery_key is the job's delivery key or, for a member of a set, that of the set.
+            FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) AS batch,
+                 rows_owed_by(batch) AS one
             WHERE one.why = 'bad' AND one.needs_person
         ) AS owed, LATERAL (SELECT words, cause FROM row_debts WHERE key = owed.key LIMIT 1) AS owed_row
     );
@@ -14707,12 +15900,12 @@ COMMENT ON FUNCTION invalid_rows_of IS
     'Lists the invalid rows that a job''s delivery owes, each with its key and the error that the builder gave for it.';
 GRANT EXECUTE ON FUNCTION invalid_rows_of TO waybill_api;
 
-CREATE OR REPLACE FUNCTION describe_row(wanted uuid) RETURNS jsonb
+CREATE OR REPLACE FUNCTION describe_row(key_digest uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 BEGIN
     RETURN jsonb_build_object(
-        'record', (SELECT record_id FROM batches_with_row(wanted) LIMIT 1),
-        'is_withdrawn', (SELECT true FROM withdrawn_rows WHERE key = wanted) IS NOT NULL,
+        'record', (SELECT record_id FROM batches_with_row(key_digest) LIMIT 1),
+        'is_withdrawn', (SELECT true FROM withdrawn_rows WHERE key = key_digest) IS NOT NULL,
         'owed', (
             SELECT jsonb_build_object(
                 'why', CASE WHEN is_missing THEN 'missing' ELSE why END,
@@ -14722,8 +15915,11 @@ BEGIN
             )
             FROM row_debts AS owed_row,
                  LATERAL (SELECT * FROM row_batches WHERE id = owed_row.batch_id OFFSET 0) AS origin
-            WHERE key = wanted AND carried_by IS NULL
+            WHERE key = key_digest AND carried_by IS NULL
         ),
+        -- A finding is what an answer says about one row, or about a group of rows (`is_group`). It belongs to a part,
+        -- the section of the answer that is about one file. A part has `returned_at` if it reports a bank's returns,
+        -- and `job_id` once it is matched to a job.
         'findings', ARRAY(
             SELECT jsonb_build_object(
                 'at', answer.listed_at,
@@ -14731,16 +15927,16 @@ BEGIN
                 'answer', answer.id,
                 'answer_name', answer.name,
                 'reader', answer.reader,
-                'result', said.result,
-                'code', said.code,
-                'reason', said.reason,
+                'result', finding.result,
+                'code', finding.code,
+                'reason', finding.reason,
                 'is_return', part.returned_at IS NOT NULL
             )
-            FROM findings_about(wanted) AS said,
-                 LATERAL (SELECT * FROM answer_parts WHERE id = said.part_id OFFSET 0) AS part,
+            FROM findings_about(key_digest) AS finding,
+                 LATERAL (SELECT * FROM answer_parts WHERE id = finding.part_id OFFSET 0) AS part,
                  LATERAL (SELECT * FROM answers WHERE id = part.answer_id OFFSET 0) AS answer
-            WHERE NOT said.is_group AND part.job_id IS NOT NULL AND answer.outcome = 'read'
-            ORDER BY answer.listed_at, said.number LIMIT 200
+            WHERE NOT finding.is_group AND part.job_id IS NOT NULL AND answer.outcome = 'read'
+            ORDER BY answer.listed_at, finding.number LIMIT 200
         )
     );
 END $$;
@@ -14750,14 +15946,14 @@ COMMENT ON FUNCTION describe_row IS
     'and the first 200 findings about it in the partner''s answers.';
 GRANT EXECUTE ON FUNCTION describe_row TO waybill_api;
 
-CREATE OR REPLACE FUNCTION refused_entries(of_job uuid, is_whole boolean) RETURNS SETOF row_entries
+CREATE OR REPLACE FUNCTION refused_entries(of_job uuid, is_refused_whole boolean) RETURNS SETOF row_entries
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
 SET enable_seqscan = off AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
     carried record;
 BEGIN
-    IF NOT is_whole THEN
+    IF NOT is_refused_whole THEN
         RETURN QUERY
         SELECT entry.*
         FROM refused_rows_in_ledger(of_job) AS refused,
@@ -14772,7 +15968,7 @@ BEGIN
                one.positions - (
                    SELECT coalesce(range_agg(other.positions), '{}')
                    FROM jobs_with_batch(batch) AS other
-                   WHERE (other.job).delivery_key <> own.delivery_key
+                   WHERE (other.job).delivery_key <> this_job.delivery_key
                      AND other.positions <@ one.positions
                      AND coalesce(
                          (
@@ -14786,7 +15982,7 @@ BEGIN
                          )
                      )
                ) AS positions
-        FROM rows_in_file_of(own) AS one
+        FROM rows_in_file_of(this_job) AS one
         JOIN row_batches AS batch ON batch.id = one.batch_id
         JOIN row_records AS ledger ON ledger.id = record_id
         WHERE ledger.retired_at IS NULL AND ledger.send <> 'all'
@@ -14797,23 +15993,24 @@ BEGIN
         WHERE batch_id = carried.id
           AND position <@ carried.positions
           AND is_current
+          -- Leave out rows that an earlier answer refused singly, and that a person has written off.
           AND is_refused_in((SELECT written_off_parts(of_job)), key) IS NOT TRUE;
     END LOOP;
 END $$;
 REVOKE ALL ON FUNCTION refused_entries FROM PUBLIC;
 COMMENT ON FUNCTION refused_entries IS
     'Returns the ledger entries of the rows that the partner has refused in a job''s file, and that still count as '
-    'sent. is_whole says that the partner has refused the whole file, and not single rows.';
+    'sent. is_refused_whole says that the partner has refused the whole file, and not single rows.';
 GRANT EXECUTE ON FUNCTION refused_entries TO waybill_api;
 
 CREATE OR REPLACE FUNCTION has_decided_rows(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
 SET enable_seqscan = off AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
-    RETURN partner_has_refused(own) AND EXISTS (
-        SELECT FROM rows_in_file_of(own) AS carried,
+    RETURN partner_has_refused(this_job) AND EXISTS (
+        SELECT FROM rows_in_file_of(this_job) AS carried,
              LATERAL (
                  SELECT * FROM row_entries WHERE batch_id = carried.batch_id AND position <@ carried.positions OFFSET 0
              ) AS entry
@@ -14824,14 +16021,15 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION has_decided_rows FROM PUBLIC;
 COMMENT ON FUNCTION has_decided_rows IS
-    'True if the partner has refused a job''s file, and a person has retried or skipped one of its rows.';
+    'True if the partner has refused a job''s file, and a person has skipped one of its rows or marked one to be sent '
+    'again.';
 GRANT EXECUTE ON FUNCTION has_decided_rows TO waybill_api;
 
-CREATE OR REPLACE FUNCTION note_refusals_written_off(of_job uuid, is_whole boolean, person text, why text) RETURNS void
+CREATE OR REPLACE FUNCTION note_refusals_written_off(of_job uuid, is_refused_whole boolean, person text, why text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    PERFORM note_write_off(batch_id, range_agg(int4range(position, position + 1)), person, why)
-    FROM refused_entries(of_job, is_whole)
+    PERFORM audit_row_decision(batch_id, range_agg(int4range(position, position + 1)), person, why)
+    FROM refused_entries(of_job, is_refused_whole)
     GROUP BY batch_id;
 END $$;
 REVOKE ALL ON FUNCTION note_refusals_written_off FROM PUBLIC;
@@ -14840,7 +16038,7 @@ COMMENT ON FUNCTION note_refusals_written_off IS
     'it would be recorded only as the dismissal of their problem, which a restore can lose.';
 GRANT EXECUTE ON FUNCTION note_refusals_written_off TO waybill_api;
 
-CREATE OR REPLACE FUNCTION write_off_refused_rows(of_job uuid, is_whole boolean, selected uuid[], person text, why text)
+CREATE OR REPLACE FUNCTION write_off_refused_rows(of_job uuid, is_refused_whole boolean, selected uuid[], person text, why text)
 RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
@@ -14848,15 +16046,17 @@ DECLARE
     skip bigint;
     written_off bigint := 0;
 BEGIN
-    -- These locks keep other people from retrying a row, and answers from changing its result, between selecting the
-    -- rows and writing them off.
+    -- These locks keep other people from sending a row again, and answers from changing its result, between selecting
+    -- the rows and writing them off. The advisory lock is the one under which a job's answers are summed up
+    -- (sql/answers/verdicts.sql). The seed 71 only sets it apart from other locks on the same id.
     PERFORM FROM row_records
     WHERE destination_id = (SELECT destination_id FROM export_jobs WHERE id = of_job)
     ORDER BY id FOR NO KEY UPDATE;
     PERFORM pg_advisory_xact_lock(hashtextextended(of_job::text, 71));
     FOR refused IN
         SELECT batch_id, array_agg(key) AS keys, array_agg(digest) AS digests, count(*)::integer
-        FROM refused_entries(of_job, is_whole)
+        FROM refused_entries(of_job, is_refused_whole)
+        -- `IS TRUE` keeps the planner from turning this test into a join.
         WHERE (key IN (SELECT unnest(selected))) IS TRUE
         GROUP BY batch_id
     LOOP
@@ -14870,11 +16070,12 @@ BEGIN
         RETURNING id
         INTO skip;
         UPDATE row_entries SET is_current = false WHERE key = ANY (refused.keys) AND is_current;
+        -- `was_passed` marks a batch from which a later one has taken rows.
         UPDATE row_batches SET was_passed = true WHERE id = refused.batch_id;
         INSERT INTO row_entries (key, digest, batch_id, position)
         SELECT key, digest, skip, place - 1
         FROM unnest(refused.keys, refused.digests) WITH ORDINALITY AS one (key, digest, place);
-        PERFORM note_write_off(skip, int4multirange(int4range(0, refused.count)), person, why);
+        PERFORM audit_row_decision(skip, int4multirange(int4range(0, refused.count)), person, why);
         written_off := written_off + refused.count;
     END LOOP;
     RETURN written_off;
@@ -14889,12 +16090,14 @@ RETURNS TABLE (kind text, query text, currency text, count bigint, total text, d
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off SET work_mem = '32MB' AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
     batches row_batches[] := ARRAY(
-        SELECT one FROM batches_of_delivery(own.tenant_id, owed_key(own)) AS one WHERE with_unsent
+        SELECT one FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) AS one WHERE with_unsent
     );
 BEGIN
     RETURN QUERY
+    -- The rows that the delivery owes, and those in its file that still waits. Surplus rows, which its build left for a
+    -- later file, are not affected by a decision about this one.
     WITH unsent AS MATERIALIZED (
         SELECT batch.record_id, one.*
         FROM unnest(batches) AS batch,
@@ -14925,7 +16128,8 @@ BEGIN
     ),
     found AS (
         -- This joins the rows with their amounts by grouping a union. That takes one pass, even if the planner
-        -- misjudges the sizes of the two lists.
+        -- misjudges the sizes of the two lists. An amount comes from the delivery's latest batch in each ledger, or
+        -- else from the owed row.
         SELECT joined.kind, record_id, key, coalesce(joined.amount, owed_row.amount) AS amount,
                coalesce(joined.currency, owed_row.currency) AS currency
         FROM (
@@ -14954,7 +16158,7 @@ BEGIN
         UNION ALL
         SELECT 'unconfirmed', (SELECT record_id FROM row_batches WHERE id = entry.batch_id), entry.key, amount,
                sent.currency
-        FROM unconfirmed_entries(own) AS entry
+        FROM unconfirmed_entries(this_job) AS entry
         LEFT JOIN LATERAL (
             SELECT * FROM row_amounts WHERE batch_id = entry.batch_id AND position = entry.position LIMIT 1
         ) AS sent ON true
@@ -14966,12 +16170,14 @@ BEGIN
         LEFT JOIN LATERAL (
             SELECT * FROM row_amounts WHERE batch_id = entry.batch_id AND position = entry.position LIMIT 1
         ) AS sent ON true
+        -- The refusal of a whole delivered file is recorded as a contradiction. If a person has dismissed the problem
+        -- that the latest one raised, its rows are already written off.
         WHERE NOT (
             is_refused_whole
             AND EXISTS (
                 SELECT FROM problems
-                WHERE tenant_id = own.tenant_id
-                  AND delivery_key = owed_key(own)
+                WHERE tenant_id = this_job.tenant_id
+                  AND delivery_key = main_delivery_key(this_job)
                   AND closed_as = 'dismissed'
                   AND state = 'contradicted'
                   AND raised_at >= (
@@ -14980,7 +16186,7 @@ BEGIN
             )
         )
     )
-    SELECT found.kind, (SELECT known.query FROM row_records AS known WHERE id = record_id), found.currency, count(*),
+    SELECT found.kind, (SELECT ledger.query FROM row_records AS ledger WHERE id = record_id), found.currency, count(*),
            sum(amount)::text, bit_xor(uuid_hash_extended(key, 0)), array_agg(key) FILTER (WHERE selected IS NOT NULL)
     FROM found
     WHERE selected IS NULL OR key IN (SELECT unnest(selected))
@@ -14990,10 +16196,10 @@ END $$;
 REVOKE ALL ON FUNCTION rows_at_stake FROM PUBLIC;
 COMMENT ON FUNCTION rows_at_stake IS
     'Counts and sums the rows that a decision about a job''s file affects, by kind, query and currency. The kind '
-    'refused has the refused rows that are not written off. with_unsent adds rows of the job''s delivery: due, held '
-    '(on hold), stuck (need a person for another reason), carried (in a later file) and unconfirmed (in the delivered '
-    'files of an incomplete set). `digest` is a hash of the keys. If `selected` is not null, only those rows count, '
-    'and `ids` lists them.';
+    'refused has the refused rows that are not written off, and is_refused_whole says that the partner has refused the '
+    'whole file. with_unsent adds rows of the job''s delivery: due, held (on hold), stuck (need a person for another '
+    'reason), carried (in a later file) and unconfirmed (in the delivered files of an incomplete set). `digest` is a '
+    'hash of the keys. If `selected` is not null, only those rows count, and `ids` lists them.';
 GRANT EXECUTE ON FUNCTION rows_at_stake TO waybill_api, waybill_corrector, waybill_reader;
 
 CREATE OR REPLACE FUNCTION rows_in_ledgers(destination uuid)
@@ -15010,6 +16216,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
              SELECT 'sent', counted.*
              FROM row_batches AS batch,
                   LATERAL (
+                      -- Grouping a union joins the batch's current entries with their amounts in one pass.
                       SELECT currency, count(*), sum(amount)
                       FROM (
                           SELECT max(currency) AS currency, max(amount) AS amount
@@ -15039,20 +16246,23 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
              WHERE record_id = ledger.id
              HAVING sum(rows_taken) > 2000000
          ) AS one
+    -- These are the ledgers that the open question is about. If it asks whether this destination replaces another
+    -- (takeover), they are the other destination's. Nothing is counted for the question about purged rows, or if an
+    -- earlier ledger is resumed whatever the person says.
     WHERE ledger.id IN (
         SELECT CASE
             WHEN question = 'takeover' THEN (
                 SELECT max(id)
                 FROM row_records
-                WHERE destination_id::text = own.question_about AND query = own.query AND retired_at IS NULL
+                WHERE destination_id::text = asking.question_about AND query = asking.query AND retired_at IS NULL
             )
             ELSE id
         END
-        FROM row_records AS own
+        FROM row_records AS asking
         WHERE destination_id = destination
           AND retired_at IS NULL
-          AND why_ledger_waits(own) = nullif(why_rows_wait(destination), 'purged')
-          AND ledger_to_resume(own) IS NULL
+          AND why_ledger_waits(asking) = nullif(why_rows_wait(destination), 'purged')
+          AND ledger_to_resume(asking) IS NULL
     )
       AND count > 0
     GROUP BY 1, 2, 3
@@ -15062,7 +16272,7 @@ REVOKE ALL ON FUNCTION rows_in_ledgers FROM PUBLIC;
 COMMENT ON FUNCTION rows_in_ledgers IS
     'Counts and sums the rows that could be sent after all if a person answered no to the open question about a '
     'destination''s ledgers (see questions.sql). The kind is sent, or written_off, which includes skipped rows and '
-    'rows on hold.';
+    'rows on hold. `digest` is always 0.';
 GRANT EXECUTE ON FUNCTION rows_in_ledgers TO waybill_api;
 
 CREATE OR REPLACE FUNCTION status_of_rows(keys uuid[])
@@ -15074,35 +16284,46 @@ BEGIN
         SELECT one.place, one.key, entry.*
         FROM unnest(keys) WITH ORDINALITY AS one (key, place)
         LEFT JOIN LATERAL (
-            SELECT own.batch_id, own.position, own.digest
-            FROM row_entries AS own
-            WHERE own.key = one.key AND is_current
+            SELECT stored.batch_id, stored.position, stored.digest
+            FROM row_entries AS stored
+            WHERE stored.key = one.key AND is_current
             LIMIT 1
         ) AS entry ON true
     ),
-    -- One row for each job whose file has rows of these batches, with the status that applies to the file as a whole.
+    -- One row for each job whose file has rows of these batches, with the status that applies to the file as a whole. A
+    -- batch without a job, such as a skip, gets one row for all its positions.
     file AS (
         SELECT batch.id, batch.built_at, (carrier.job).id AS job, (carrier.job).created_at,
                creation_limit(batch) AS created_by,
-               coalesce(carrier.positions, '{[0,)}') AS positions, answers.refused_rows > 0 AS has_refusals,
-               CASE WHEN answers.refused_rows > 0 THEN written_off_parts((carrier.job).id) END AS written_off,
+               coalesce(carrier.positions, '{[0,)}') AS positions, summary.refused_rows > 0 AS has_refusals,
+               -- The answer parts whose refusals a person has written off, while later refusals may still be undecided.
+               CASE WHEN summary.refused_rows > 0 THEN written_off_parts((carrier.job).id) END AS decided_parts,
                -- The partner has refused rows without saying which, so any row that no answer names may be one of them.
-               answers.result = 'partly_accepted'
-                   AND NOT answers.accepts_the_rest
+               -- That is so if its counts do not match the file or the rows that it names, if it refuses a group of
+               -- rows as a whole, or if it names no refused row. `accepts_the_rest` means that unnamed rows count as
+               -- accepted.
+               summary.result = 'partly_accepted'
+                   AND NOT summary.accepts_the_rest
                    AND (
-                       answers.counts_disagree OR answers.refused_groups > 0 OR answers.refused_rows = 0
+                       summary.counts_disagree OR summary.refused_groups > 0 OR summary.refused_rows = 0
                    ) AS has_unnamed_refusals,
                CASE
-                   WHEN answers.result IN ('partly_accepted', 'refused')
+                   WHEN summary.result IN ('partly_accepted', 'refused')
                        THEN refusals_are_written_off((carrier.job).id)
-               END AS is_given_up,
+               END AS is_written_off,
                CASE
+                   -- A skip takes effect only once it is finished, which sets `built_at`.
                    WHEN batch.kind = 'skip' THEN CASE WHEN batch.built_at IS NULL THEN 'owed' ELSE 'written_off' END
                    WHEN rows_outcome = 'pending' THEN 'on_its_way'
-                   WHEN rows_outcome = 'in_doubt' OR answers.is_disputed THEN 'in_doubt'
+                   -- `is_disputed` means that the partner has refused the whole file, and also accepted some or all of
+                   -- it.
+                   WHEN rows_outcome = 'in_doubt' OR summary.is_disputed THEN 'in_doubt'
                    WHEN rows_outcome IS DISTINCT FROM 'arrived' THEN 'owed'
-                   WHEN answers.result = 'refused' THEN 'refused'
+                   WHEN summary.result = 'refused' THEN 'refused'
+                   -- The file has arrived, but its set is incomplete, so the partner may not have imported it.
                    WHEN is_unconfirmed_member(carrier.job) THEN 'in_doubt'
+                   -- Later evidence contradicts the delivery. That does not count if it was a refusal which a second
+                   -- reading of the answer has taken back.
                    WHEN EXISTS (
                        SELECT FROM events
                        WHERE job_id = (carrier.job).id
@@ -15114,14 +16335,17 @@ BEGIN
                END AS standing
         FROM row_batches AS batch
         LEFT JOIN LATERAL (
+            -- `OFFSET 0` keeps the planner from merging a subquery into the outer query. Here, that makes it compute
+            -- the outcome once for each job. Further down, it keeps the lookups of findings row by row.
             SELECT one.*, outcome_of_rows(one.job) AS rows_outcome FROM jobs_with_batch(batch) AS one OFFSET 0
         ) AS carrier ON true
-        LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (carrier.job).id LIMIT 1) AS answers ON true
+        LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (carrier.job).id LIMIT 1) AS summary ON true
         WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM found))
     ),
-    -- If several files have the same row, the one that got furthest decides its status. `own_positions` are the
+    -- If several files have the same row, the one that got furthest decides its status: delivered comes first, then
+    -- refused, in_doubt, on_its_way and the rest. Among equals, the oldest job decides. `own_positions` are the
     -- positions that a file decides.
-    part AS MATERIALIZED (
+    deciding AS MATERIALIZED (
         SELECT file.*,
                positions - coalesce(
                    range_agg(positions) OVER (
@@ -15135,43 +16359,48 @@ BEGIN
     )
     SELECT found.place,
            CASE
+               -- The partner has refused this row. The first two tests are cheap, and spare most rows the third. The
+               -- refusal is disputed if the partner has also accepted the row.
                WHEN has_refusals
                    AND EXISTS (SELECT FROM findings_about(found.key) WHERE result = 'refused' OFFSET 0)
-                   AND (verdict_of_row(part.job, found.key)).result = 'refused'
+                   AND (verdict_of_row(deciding.job, found.key)).result = 'refused'
                THEN CASE
-                   WHEN (verdict_of_row(part.job, found.key)).is_disputed THEN 'in_doubt'
-                   WHEN is_given_up OR is_refused_in(written_off, found.key) THEN 'written_off'
+                   WHEN (verdict_of_row(deciding.job, found.key)).is_disputed THEN 'in_doubt'
+                   WHEN is_written_off OR is_refused_in(decided_parts, found.key) THEN 'written_off'
                    ELSE 'refused'
                END
-               WHEN part.standing = 'refused' AND is_given_up THEN 'written_off'
-               WHEN part.standing = 'delivered'
+               WHEN deciding.standing = 'refused' AND is_written_off THEN 'written_off'
+               WHEN deciding.standing = 'delivered'
                    AND has_unnamed_refusals
                    AND NOT EXISTS (
-                       SELECT FROM findings_about(found.key) AS said
-                       JOIN answer_parts AS answer_part ON answer_part.id = said.part_id
-                       WHERE said.result = 'accepted' AND answer_part.job_id = part.job
+                       SELECT FROM findings_about(found.key) AS finding
+                       JOIN answer_parts AS answer_part ON answer_part.id = finding.part_id
+                       WHERE finding.result = 'accepted' AND answer_part.job_id = deciding.job
                        OFFSET 0
                    ) THEN 'in_doubt'
-               WHEN found.batch_id IS NOT NULL THEN coalesce(part.standing, 'owed')
+               WHEN found.batch_id IS NOT NULL THEN coalesce(deciding.standing, 'owed')
            END,
-           found.digest, part.built_at, part.job, part.created_by COLLATE "default"
+           found.digest, deciding.built_at, deciding.job, deciding.created_by COLLATE "default"
     FROM found
-    LEFT JOIN part ON part.id = found.batch_id AND found.position <@ own_positions;
+    LEFT JOIN deciding ON deciding.id = found.batch_id AND found.position <@ own_positions;
 END $$;
 REVOKE ALL ON FUNCTION status_of_rows FROM PUBLIC;
 COMMENT ON FUNCTION status_of_rows IS
-    'Returns the status of the latest recorded version of each row, and the job whose file has it. `place` is the '
-    'index in keys. `standing` is delivered, on_its_way, in_doubt, refused, owed or written_off, or null if the row '
-    'has no current entry. `digest` is that of the recorded values, and created_by is the creation_limit of the row''s '
-    'batch.';
+    'Returns the status of the latest recorded version of each row, and the job whose file has it. `keys` are digests '
+    'of row keys, and `place` is the index in keys, from 1. `standing` is delivered, on_its_way (its file is still to '
+    'be sent), in_doubt (the partner may or may not have it), refused, owed or decided_parts, or null if the row has '
+    'no current entry. `digest` is that of the recorded values, and built_at is when the row''s batch was finished. '
+    'created_by is a time in ISO format, and not a person: the recorded row was created in the source no later than '
+    'that. A source row with the same key and a later creation time is therefore a new row that reuses the key.';
 
 CREATE OR REPLACE FUNCTION begin_rows(
-    destination uuid, own_rules jsonb, asked jsonb, named uuid, attempt uuid, person text, why text, within interval
+    destination uuid, caller_rules jsonb, query_runs jsonb, of_job uuid, attempt uuid, person text, why text,
+    time_limit interval
 ) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs := (
-        SELECT one FROM export_jobs AS one WHERE id = named AND attempt_id = attempt AND status = 'Running'
+    this_job export_jobs := (
+        SELECT one FROM export_jobs AS one WHERE id = of_job AND attempt_id = attempt AND status = 'Running'
     );
     ledger row_records;
     batch row_batches;
@@ -15179,23 +16408,27 @@ DECLARE
     scope bytea;
     begun jsonb := '{}';
 BEGIN
+    -- The lock on a ledger's row serializes changes to its batches and entries. Locking in the order of ids prevents
+    -- deadlocks.
     PERFORM FROM row_records WHERE destination_id = destination AND retired_at IS NULL ORDER BY id FOR NO KEY UPDATE;
-    IF own_rules IS DISTINCT FROM (SELECT rules #> '{rows,queries}' FROM destinations WHERE id = destination) THEN
+    IF caller_rules IS DISTINCT FROM (SELECT rules #> '{rows,queries}' FROM destinations WHERE id = destination) THEN
         RETURN '"OtherRules"';
-    ELSIF named IS NOT NULL AND own.id IS NULL THEN
+    ELSIF of_job IS NOT NULL AND this_job.id IS NULL THEN
         RETURN '"NotOwner"';
-    ELSIF installation_in_recovery_mode() OR (named IS NOT NULL AND why_rows_wait(destination) IS NOT NULL) THEN
+    ELSIF installation_in_recovery_mode() OR (of_job IS NOT NULL AND why_rows_wait(destination) IS NOT NULL) THEN
         RETURN '"Waits"';
     ELSIF EXISTS (
-        SELECT FROM export_jobs AS job, row_records AS kept
-        WHERE job.tenant_id = own.tenant_id
-          AND job.delivery_key = own.delivery_key
+        SELECT FROM export_jobs AS job, row_records AS active_ledger
+        WHERE job.tenant_id = this_job.tenant_id
+          AND job.delivery_key = this_job.delivery_key
           AND job.status = 'OutcomeUnknown'
-          AND kept.destination_id = destination
-          AND kept.retired_at IS NULL
-          AND kept.send <> 'all'
+          AND active_ledger.destination_id = destination
+          AND active_ledger.retired_at IS NULL
+          AND active_ledger.send <> 'all'
           AND NOT EXISTS (
-              SELECT FROM rows_in_file_of(job) JOIN row_batches AS one ON one.id = batch_id WHERE record_id = kept.id
+              SELECT FROM rows_in_file_of(job)
+              JOIN row_batches AS one ON one.id = batch_id
+              WHERE record_id = active_ledger.id
           )
     ) THEN
         RETURN '"Unrepeatable"';
@@ -15203,7 +16436,7 @@ BEGIN
     FOR ledger IN
         SELECT *
         FROM row_records
-        WHERE destination_id = destination AND retired_at IS NULL AND asked ? query
+        WHERE destination_id = destination AND retired_at IS NULL AND query_runs ? query
         ORDER BY id
     LOOP
         -- Rows of earlier files that did not arrive become owed again first, so that this build can take them.
@@ -15211,23 +16444,29 @@ BEGIN
         IF update_owed_rows(ledger.id) THEN
             RETURN '"Again"';
         END IF;
-        scope := sha256(ledger.secret || convert_to(asked #>> ARRAY[ledger.query, 'scope'], 'UTF8'));
-        IF named IS NOT NULL
-           AND (asked #> ARRAY[ledger.query, 'covers'])::boolean
-           AND asked #>> ARRAY[ledger.query, 'since'] IS NULL
+        -- Each scope has its own watermark. The ledger stores only a keyed digest of the scope.
+        scope := sha256(ledger.secret || convert_to(query_runs #>> ARRAY[ledger.query, 'scope'], 'UTF8'));
+        -- The watermark of a new scope starts in 1970. If old entries were purged from the ledger, the query could then
+        -- return rows that were sent long ago, and they would be sent twice. So the destination's jobs wait until a
+        -- person has said whether the partner has those rows (see questions.sql).
+        IF of_job IS NOT NULL
+           AND (query_runs #> ARRAY[ledger.query, 'covers'])::boolean
+           AND query_runs #>> ARRAY[ledger.query, 'since'] IS NULL
            AND may_read_purged_rows(ledger, scope)
         THEN
             UPDATE row_records SET question = 'purged', question_about = encode(scope, 'hex') WHERE id = ledger.id;
             RETURN '"Waits"';
         END IF;
+        -- Each build counts anew how many rows of the unsettled files are still in the source (see
+        -- compare_with_earlier_files).
         UPDATE row_batches
         SET rows_seen = 0
-        WHERE record_id = ledger.id AND is_open AND rows_seen > 0 AND named IS NOT NULL;
+        WHERE record_id = ledger.id AND is_open AND rows_seen > 0 AND of_job IS NOT NULL;
     END LOOP;
     FOR ledger IN
         SELECT *
         FROM row_records
-        WHERE destination_id = destination AND retired_at IS NULL AND asked ? query
+        WHERE destination_id = destination AND retired_at IS NULL AND query_runs ? query
         ORDER BY id
     LOOP
         -- If an earlier file of the same delivery may have arrived, the new batch must repeat exactly its rows.
@@ -15235,42 +16474,53 @@ BEGIN
             SELECT one
             FROM export_jobs AS job
             JOIN row_batches AS one ON one.job_id = job.id
-            WHERE job.tenant_id = own.tenant_id
-              AND job.delivery_key = own.delivery_key
+            WHERE job.tenant_id = this_job.tenant_id
+              AND job.delivery_key = this_job.delivery_key
               AND ledger.send <> 'all'
               AND one.record_id = ledger.id
               AND NOT isempty(one.held)
         );
-        scope := sha256(ledger.secret || convert_to(asked #>> ARRAY[ledger.query, 'scope'], 'UTF8'));
+        scope := sha256(ledger.secret || convert_to(query_runs #>> ARRAY[ledger.query, 'scope'], 'UTF8'));
         INSERT INTO row_batches (
             record_id, kind, job_id, attempt_id, decided_by, reason, send, repeats, expires_at, scope_digest, since,
             covers_until, counts_debts, period_end, max_rows, reads_since
         )
-        SELECT ledger.id, CASE WHEN named IS NULL THEN 'skip' ELSE 'file' END, named, attempt, person, why,
-               ledger.send, array_agg(one.id), clock_timestamp() + within, scope,
+        SELECT ledger.id, CASE WHEN of_job IS NULL THEN 'skip' ELSE 'file' END, of_job, attempt, person, why,
+               ledger.send, array_agg(one.id), clock_timestamp() + time_limit, scope,
+               -- since: early enough to find the owed rows, and the rows that must be repeated.
                least(
                    min(one.since), delivered_until(ledger.id, scope),
-                   (asked #>> ARRAY[ledger.query, 'since'])::timestamptz
+                   (query_runs #>> ARRAY[ledger.query, 'since'])::timestamptz
                ),
+               -- covers_until: the watermark may move only if the query returns everything up to that time, or rows
+               -- would be missed. `count(*) = 0` means that the batch repeats no earlier file.
                CASE
-                   WHEN count(*) = 0 AND (asked #> ARRAY[ledger.query, 'covers'])::boolean
-                       THEN least(clock_timestamp(), (asked #>> ARRAY[ledger.query, 'period_end'])::timestamptz)
+                   WHEN count(*) = 0 AND (query_runs #> ARRAY[ledger.query, 'covers'])::boolean
+                       THEN least(clock_timestamp(), (query_runs #>> ARRAY[ledger.query, 'period_end'])::timestamptz)
                END,
-               named IS NOT NULL AND ledger.send <> 'all', (asked #>> ARRAY[ledger.query, 'period_end'])::timestamptz,
+               of_job IS NOT NULL AND ledger.send <> 'all',
+               (query_runs #>> ARRAY[ledger.query, 'period_end'])::timestamptz,
                CASE
-                   WHEN count(*) = 0 AND named IS NOT NULL THEN (own_rules #>> ARRAY[ledger.query, 'max_rows'])::integer
+                   WHEN count(*) = 0 AND of_job IS NOT NULL
+                       THEN (caller_rules #>> ARRAY[ledger.query, 'max_rows'])::integer
                END,
+               -- reads_since: keep_rows is how long the ledger keeps entries, or null for forever. A purge must spare
+               -- the keys that the query still returns, so builds record when they read a sent row again. They do that
+               -- only if the recorded time is older than a quarter of keep_rows, so that most builds write nothing.
                CASE
-                   WHEN named IS NOT NULL AND ledger.send <> 'all' THEN clock_timestamp() - keep_rows(ledger.id) / 4
+                   WHEN of_job IS NOT NULL AND ledger.send <> 'all' THEN clock_timestamp() - keep_rows(ledger.id) / 4
                END
         FROM unnest(earlier) AS one
         RETURNING * INTO batch;
         begun := begun || jsonb_build_object(
             ledger.query, jsonb_build_object(
+                -- `record` is the ledger's id, and `secret` is the key with which the host computes digests.
                 'record', ledger.id,
                 'batch', batch.id,
                 'secret', encode(ledger.secret, 'hex'),
                 'delivered_until', batch.since,
+                -- `delivered_until` may lie before the watermark, to find owed or withdrawn rows. The host then needs
+                -- the watermark too, to tell which rows are beyond the usual lookback.
                 'watermark', (
                     SELECT watermark(ledger.id, scope)
                     WHERE batch.counts_debts
@@ -15280,10 +16530,13 @@ BEGIN
                           OR withdrawn_since(ledger.id, scope) IS NOT NULL
                       )
                 ),
+                -- True if the host must call note_rereads for the already sent rows that it reads.
                 'notes_rereads', batch.reads_since IS NOT NULL,
+                -- How many owed rows earlier builds have found invalid.
                 'bad_rows', (
                     SELECT count(*) FROM owed_rows_in(ledger.id) AS owed_row WHERE needs_person AND owed_row.why = 'bad'
                 ),
+                -- How many rows the earlier file has, if the batch repeats one.
                 'must_repeat', (SELECT max(rows_taken) FROM unnest(earlier))
             )
         );
@@ -15292,22 +16545,26 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION begin_rows FROM PUBLIC;
 COMMENT ON FUNCTION begin_rows IS
-    'Makes the rows of files that did not arrive owed again, and begins a batch for each query in `asked`. A build '
-    'passes its job (`named`) and attempt. A skip passes `person`, `why`, and the time `within` which it must finish. '
-    'own_rules are the row rules of the caller''s bundle. The result is Begun, with the batch of each query, or one of '
-    'these codes. Again: call it again. OtherRules: the active version has other row rules. NotOwner: the attempt does '
-    'not own the job. Waits: recovery mode is on, or a ledger needs a person''s decision. Unrepeatable: the job '
-    'replaces a file that may have arrived, and the ledger does not have that file''s rows.';
+    'Makes the rows of files that did not arrive owed again, and begins a batch for each query in query_runs. That '
+    'maps a query''s name to how it will be run: `scope` (its parameters apart from the period), `covers` (true if it '
+    'returns everything that has become due since :delivered_until, so that it can advance the watermark), '
+    '`period_end`, and `since` (a :delivered_until that the job itself sets). A build passes of_job and its attempt. A '
+    'skip passes `person`, the reason `why`, and the time_limit within which it must finish. caller_rules are the row '
+    'rules of the caller''s bundle. The result is Begun, with the batch of each query, or one of these codes. Again: '
+    'call it again. OtherRules: the active version has other row rules. NotOwner: the attempt does not own the job. '
+    'Waits: recovery mode is on, or a ledger needs a person''s decision. Unrepeatable: the job replaces a file that '
+    'may have arrived, and the ledger does not have that file''s rows.';
 GRANT EXECUTE ON FUNCTION begin_rows TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION classify_rows(of_record integer, keys uuid[], digests bigint[]) RETURNS text[]
+CREATE OR REPLACE FUNCTION classify_rows(of_ledger integer, keys uuid[], digests bigint[]) RETURNS text[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    rule text := (SELECT send FROM public.row_records WHERE id = of_record);
+    send_rule text := (SELECT send FROM public.row_records WHERE id = of_ledger);
+    -- The present `held` and `is_open` of each open batch, by its id. The stored columns may be out of date.
     unsettled jsonb := (
         SELECT jsonb_object_agg(id, to_jsonb(batch_status))
         FROM public.row_batches AS batch, public.status_of_batch(batch) AS batch_status
-        WHERE record_id = of_record AND batch.is_open
+        WHERE record_id = of_ledger AND batch.is_open
     );
 BEGIN
     RETURN ARRAY(
@@ -15316,11 +16573,12 @@ BEGIN
                 THEN 'held'
             WHEN latest.batch_id IS NULL THEN 'new'
             WHEN (unsettled #> ARRAY[latest.batch_id::text, 'is_open'])::boolean THEN 'open'
-            WHEN rule <> 'once'
+            WHEN send_rule <> 'once'
                 AND latest.digest IS DISTINCT FROM one.digest
+                -- A payment that the bank has returned does not become due again merely because its values change.
                 AND NOT (
-                    rule = 'changes'
-                    AND latest.batch_id IN (SELECT id FROM row_batches WHERE record_id = of_record AND has_returns)
+                    send_rule = 'changes'
+                    AND latest.batch_id IN (SELECT id FROM row_batches WHERE record_id = of_ledger AND has_returns)
                     AND was_returned(one.key, latest.batch_id)
                 ) THEN 'changed'
             ELSE 'sent'
@@ -15337,30 +16595,36 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION classify_rows FROM PUBLIC;
 COMMENT ON FUNCTION classify_rows IS
-    'Returns the status of each row in a ledger, without writing: new, changed, sent, held (owed, but blocked until a '
-    'person decides) or open (in a file whose outcome is not settled).';
+    'Returns the status of each row in a ledger, without writing: new, changed, sent, held (owed, but blocked) or open '
+    '(in a file whose outcome is not settled).';
 GRANT EXECUTE ON FUNCTION classify_rows TO waybill_api, waybill_worker;
 
-CREATE OR REPLACE FUNCTION classify_offered_rows(own row_batches, keys uuid[], digests bigint[])
+CREATE OR REPLACE FUNCTION classify_offered_rows(this_batch row_batches, keys uuid[], digests bigint[])
 RETURNS TABLE (place integer, key uuid, holder bigint, verdict text)
 LANGUAGE sql STABLE AS $$
     SELECT place, one.key, entry.batch_id,
            CASE
-               WHEN own.repeats IS NOT NULL THEN CASE
-                   WHEN entry.batch_id = ANY (own.repeats) AND (own.send = 'once' OR entry.digest = one.digest)
+               -- A repeat takes only rows of the earlier file. Under send = "changes", their values must be the same.
+               WHEN this_batch.repeats IS NOT NULL THEN CASE
+                   WHEN entry.batch_id = ANY (this_batch.repeats)
+                       AND (this_batch.send = 'once' OR entry.digest = one.digest)
                        THEN 'take'
                END
-               WHEN entry.batch_id = own.id THEN NULL
-               WHEN own.kind = 'skip' THEN CASE
+               -- The query has returned this key before.
+               WHEN entry.batch_id = this_batch.id THEN NULL
+               -- A skip also takes a row from an unsettled file, so that it stays skipped if that file does not arrive.
+               WHEN this_batch.kind = 'skip' THEN CASE
                    WHEN entry.batch_id IS NULL
-                       OR (own.send <> 'once' AND coalesce(entry.digest <> one.digest, one.digest IS NOT NULL))
+                       OR (this_batch.send <> 'once' AND coalesce(entry.digest <> one.digest, one.digest IS NOT NULL))
                        OR (SELECT is_open FROM public.row_batches WHERE id = entry.batch_id)
                    THEN 'take'
                END
-               WHEN own.send = 'all' THEN 'take'
-               WHEN entry.batch_id IS NOT NULL AND (own.send = 'once' OR entry.digest = one.digest) THEN NULL
+               WHEN this_batch.send = 'all' THEN 'take'
+               -- The row is already sent.
+               WHEN entry.batch_id IS NOT NULL AND (this_batch.send = 'once' OR entry.digest = one.digest) THEN NULL
+               -- The row has changed, but is a payment that the bank has returned.
                WHEN entry.batch_id IN (
-                   SELECT id FROM public.row_batches WHERE record_id = own.record_id AND has_returns
+                   SELECT id FROM public.row_batches WHERE record_id = this_batch.record_id AND has_returns
                )
                AND public.was_returned(one.key, entry.batch_id)
                THEN NULL
@@ -15372,70 +16636,82 @@ LANGUAGE sql STABLE AS $$
                -- A new version of a row is sent only after the older one has arrived, and only if it comes from a
                -- snapshot that is certainly newer. Otherwise the partner could end up with the older values.
                WHEN entry.batch_id IS NULL
-                   OR (SELECT NOT is_open AND built_at < own.began_at FROM public.row_batches WHERE id = entry.batch_id)
+                   OR (
+                       SELECT NOT is_open AND built_at < this_batch.began_at
+                       FROM public.row_batches
+                       WHERE id = entry.batch_id
+                   )
                THEN 'take'
                ELSE 'defer'
            END
+    -- Skips and repeats can take rows that count as sent, so 'all' turns the filter off for them.
     FROM public.rows_to_offer(
-        keys, digests, CASE WHEN own.kind = 'file' AND own.repeats IS NULL THEN own.send ELSE 'all' END
+        keys, digests,
+        CASE WHEN this_batch.kind = 'file' AND this_batch.repeats IS NULL THEN this_batch.send ELSE 'all' END
     ) AS one
     LEFT JOIN LATERAL (
         SELECT batch_id, digest FROM public.row_entries WHERE row_entries.key = one.key AND is_current LIMIT 1
     ) AS entry ON true
+    -- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it runs as written. Here, it
+    -- makes PostgreSQL compute each verdict once, however often the caller uses it.
     OFFSET 0
 $$;
 REVOKE ALL ON FUNCTION classify_offered_rows FROM PUBLIC;
 COMMENT ON FUNCTION classify_offered_rows IS
-    'Decides what the batch `own` does with each offered row. The verdict is take, defer (a changed row must wait for '
-    'the file with its older version), hold (an owed row is blocked until a person decides), or null if the row is not '
-    'due. `place` counts from 1, and `holder` is the batch that has the row''s current entry.';
+    'Decides what the batch `this_batch` does with each offered row. The verdict is take, defer (a changed row must '
+    'wait for the file with its older version), hold (the row is owed, but blocked), or null if the row is not due. '
+    '`place` counts from 1, and `holder` is the batch that has the row''s current entry.';
 
-CREATE OR REPLACE FUNCTION unsettled_batches_covered_by(own row_batches) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION unsettled_batches_covered_by(this_batch row_batches) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN ARRAY(
         SELECT id
         FROM row_batches AS other
-        WHERE record_id = own.record_id
+        WHERE record_id = this_batch.record_id
           AND is_open
           AND kind = 'file'
-          AND built_at < own.began_at
+          AND built_at < this_batch.began_at
           AND rows_taken > 0
-          AND covers_batch(own, other)
+          AND finds_rows_of(this_batch, other)
     );
 END $$;
 REVOKE ALL ON FUNCTION unsettled_batches_covered_by FROM PUBLIC;
 COMMENT ON FUNCTION unsettled_batches_covered_by IS
-    'Returns the batches of earlier files that are not settled, and whose rows the query of the batch `own` should '
-    'also return.';
+    'Returns the batches of earlier files that are not settled, and whose rows the query of this_batch should also '
+    'return. That requires the same scope, and a period and a state of the source that are no older (finds_rows_of).';
 
-CREATE OR REPLACE FUNCTION compare_with_earlier_files(own row_batches, keys uuid[]) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION compare_with_earlier_files(this_batch row_batches, keys uuid[]) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    waiting bigint[] := unsettled_batches_covered_by(own);
-    restored bigint := (SELECT restored_after FROM row_records WHERE id = own.record_id AND send = 'changes');
+    unsettled bigint[] := unsettled_batches_covered_by(this_batch);
+    -- The id of the last batch before a person confirmed the ledger after a restore, or null.
+    last_before_restore bigint := (
+        SELECT restored_after FROM row_records WHERE id = this_batch.record_id AND send = 'changes'
+    );
 BEGIN
-    IF waiting <> '{}' THEN
+    IF unsettled <> '{}' THEN
         UPDATE row_batches
         SET rows_seen = rows_seen + seen.count
         FROM (
             SELECT batch_id, count(*) FROM row_entries WHERE key = ANY (keys) AND is_current GROUP BY batch_id
         ) AS seen
-        WHERE id = seen.batch_id AND id = ANY (waiting);
+        WHERE id = seen.batch_id AND id = ANY (unsettled);
     END IF;
     -- The first builds after a restore read the rows that may have changed in the time that was lost. Nobody knows
     -- which version of them the partner has. Clearing the stored digest makes them count as changed.
-    IF restored IS NOT NULL
+    IF last_before_restore IS NOT NULL
        AND NOT EXISTS (
            SELECT FROM row_batches
-           WHERE record_id = own.record_id
-             AND id > restored
+           WHERE record_id = this_batch.record_id
+             AND id > last_before_restore
              AND is_whole
-             AND scope_digest = own.scope_digest
+             AND scope_digest = this_batch.scope_digest
              AND NOT was_lost_since(least(period_end, source_time, began_at))
        )
     THEN
+        -- `+ 0` keeps the planner from using the index on batch_id, so that each entry is found by its key.
         UPDATE row_entries
         SET digest = NULL
-        WHERE key = ANY (keys) AND is_current AND batch_id + 0 <= restored AND digest IS NOT NULL;
+        WHERE key = ANY (keys) AND is_current AND batch_id + 0 <= last_before_restore AND digest IS NOT NULL;
     END IF;
 END $$;
 REVOKE ALL ON FUNCTION compare_with_earlier_files FROM PUBLIC;
@@ -15444,37 +16720,41 @@ COMMENT ON FUNCTION compare_with_earlier_files IS
     'still in the source. Under send = "changes", it also clears the digests of values that a restore has made '
     'uncertain.';
 
-CREATE OR REPLACE FUNCTION take_rows(named bigint, first integer, keys uuid[], digests bigint[], too_old uuid[] DEFAULT '{}')
+CREATE OR REPLACE FUNCTION take_rows(
+    of_batch bigint, first_position integer, keys uuid[], digests bigint[], beyond_lookback uuid[] DEFAULT '{}'
+)
 RETURNS integer[]
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own row_batches;
-    offered integer[];
-    passed uuid[];
+    this_batch row_batches;
+    taken_places integer[];
+    superseded_keys uuid[];
     holders bigint[];
     deferred integer := 0;
     taken integer[];
-    owed integer[];
+    owed_places integer[];
     has_owed_rows boolean;
     takes_all_new boolean;
 BEGIN
     -- This commit need not wait for the disk. finish_rows commits durably, and notices from the number of rows read if
     -- a crash has lost one of these commits.
     PERFORM set_config('synchronous_commit', 'off', true);
-    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
-    SELECT * INTO own FROM row_batches WHERE id = named AND is_open AND built_at IS NULL AND rows_read = first;
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
+    SELECT * INTO this_batch
+    FROM row_batches
+    WHERE id = of_batch AND is_open AND built_at IS NULL AND rows_read = first_position;
     IF NOT FOUND THEN
         RETURN NULL;
     END IF;
-    has_owed_rows := EXISTS (SELECT FROM row_batches WHERE record_id = own.record_id AND has_debts);
+    has_owed_rows := EXISTS (SELECT FROM row_batches WHERE record_id = this_batch.record_id AND has_debts);
     -- The two fast paths below take every row that is not in the ledger, so they are valid only if no limit or decision
     -- could exclude such a row.
-    takes_all_new := own.repeats IS NULL
-        AND own.max_rows IS NULL
-        AND too_old = '{}'
+    takes_all_new := this_batch.repeats IS NULL
+        AND this_batch.max_rows IS NULL
+        AND beyond_lookback = '{}'
         AND NOT (has_owed_rows AND EXISTS (
             SELECT FROM row_batches AS origin
-            WHERE record_id = own.record_id
+            WHERE record_id = this_batch.record_id
               AND has_debts
               AND (
                   SELECT true
@@ -15483,57 +16763,61 @@ BEGIN
                   LIMIT 1
               )
         ));
-    PERFORM compare_with_earlier_files(own, keys) WHERE own.counts_debts AND own.repeats IS NULL;
+    PERFORM compare_with_earlier_files(this_batch, keys) WHERE this_batch.counts_debts AND this_batch.repeats IS NULL;
     -- If a sample suggests that all rows of a large chunk are new, try a plain insert first. It takes a third less
-    -- time.
+    -- time. The sample has every 128th key, so 1,024 rows give it eight keys.
     IF takes_all_new AND cardinality(keys) >= 1024 AND NOT EXISTS (SELECT FROM sample_of_rows(keys)) THEN
         BEGIN
             INSERT INTO row_entries (key, digest, batch_id, position)
-            SELECT key, digest, named, first + place - 1
+            SELECT key, digest, of_batch, first_position + place - 1
             FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place);
-            taken := ARRAY(SELECT generate_series(first, first + cardinality(keys) - 1));
+            taken := ARRAY(SELECT generate_series(first_position, first_position + cardinality(keys) - 1));
         EXCEPTION WHEN unique_violation THEN
             taken := NULL;
         END;
     END IF;
-    IF taken IS NULL AND own.kind = 'file' AND own.send = 'once' AND takes_all_new THEN
+    -- Under send = "once", a row is due exactly if it has no current entry, so the unique index alone can decide.
+    IF taken IS NULL AND this_batch.kind = 'file' AND this_batch.send = 'once' AND takes_all_new THEN
         WITH entry AS (
             INSERT INTO row_entries (key, digest, batch_id, position)
-            SELECT key, digest, named, first + place - 1 FROM rows_to_offer(keys, digests, own.send)
+            SELECT key, digest, of_batch, first_position + place - 1 FROM rows_to_offer(keys, digests, this_batch.send)
             ON CONFLICT DO NOTHING
             RETURNING position
         )
         SELECT array_agg(position) INTO taken FROM entry;
     ELSIF taken IS NULL THEN
+        -- This is the general path. A row `fits` if it is to be taken and lies within max_rows. Rows that are deferred,
+        -- blocked or past max_rows are recorded as owed, for a later file.
+        --
         -- A row may already have a current entry in another batch, for example with older values. That entry must stop
         -- being current before the new one is inserted. `was_passed` marks the batches to which this happened.
         SELECT array_agg(place) FILTER (WHERE fits), array_agg(key) FILTER (WHERE fits AND holder IS NOT NULL),
                array_agg(DISTINCT holder) FILTER (WHERE fits AND holder IS NOT NULL),
                count(*) FILTER (WHERE verdict = 'defer'), array_agg(place) FILTER (WHERE NOT fits)
-        INTO offered, passed, holders, deferred, owed
+        INTO taken_places, superseded_keys, holders, deferred, owed_places
         FROM (
             SELECT *,
                    verdict = 'take'
                        AND coalesce(
-                           own.rows_taken + count(*) FILTER (
+                           this_batch.rows_taken + count(*) FILTER (
                                WHERE verdict = 'take'
-                           ) OVER (ORDER BY place) <= own.max_rows,
+                           ) OVER (ORDER BY place) <= this_batch.max_rows,
                            true
                        ) AS fits
-            FROM classify_offered_rows(own, keys, digests)
-            WHERE verdict IS NOT NULL AND (verdict = 'hold' OR key NOT IN (SELECT unnest(too_old)))
+            FROM classify_offered_rows(this_batch, keys, digests)
+            WHERE verdict IS NOT NULL AND (verdict = 'hold' OR key NOT IN (SELECT unnest(beyond_lookback)))
         ) AS classified;
-        PERFORM add_owed_rows(own, array_agg(keys[place]), array_agg(digests[place]), 'due', true)
-        FROM unnest(owed) AS place
+        PERFORM add_owed_rows(this_batch, array_agg(keys[place]), array_agg(digests[place]), 'due', true)
+        FROM unnest(owed_places) AS place
         HAVING count(*) > 0;
-        UPDATE row_entries SET is_current = false WHERE key = ANY (passed) AND is_current;
+        UPDATE row_entries SET is_current = false WHERE key = ANY (superseded_keys) AND is_current;
         UPDATE row_batches SET was_passed = true WHERE id = ANY (holders) AND NOT was_passed;
         WITH entry AS (
             INSERT INTO row_entries (key, digest, batch_id, position)
-            SELECT one.key, one.digest, named, first + place - 1
+            SELECT one.key, one.digest, of_batch, first_position + place - 1
             FROM unnest(
-                ARRAY(SELECT keys[place] FROM unnest(offered) AS place),
-                ARRAY(SELECT digests[place] FROM unnest(offered) AS place), offered
+                ARRAY(SELECT keys[place] FROM unnest(taken_places) AS place),
+                ARRAY(SELECT digests[place] FROM unnest(taken_places) AS place), taken_places
             ) AS one (key, digest, place)
             ON CONFLICT DO NOTHING
             RETURNING position
@@ -15542,19 +16826,22 @@ BEGIN
         INTO taken
         FROM entry;
     END IF;
-    PERFORM mark_owed_rows_seen(own, keys, digests) WHERE has_owed_rows;
-    PERFORM end_withdrawals(own.record_id, keys) WHERE own.repeats IS NULL;
+    PERFORM mark_owed_rows_seen(this_batch, keys, digests) WHERE has_owed_rows;
+    PERFORM end_withdrawals(this_batch.record_id, keys) WHERE this_batch.repeats IS NULL;
+    -- `rows_left` counts the rows that were left owed, apart from the deferred ones.
     UPDATE row_batches
     SET rows_read = rows_read + cardinality(keys), rows_taken = rows_taken + coalesce(cardinality(taken), 0),
-        rows_deferred = rows_deferred + deferred, rows_left = rows_left + coalesce(cardinality(owed), 0) - deferred
-    WHERE id = named;
+        rows_deferred = rows_deferred + deferred,
+        rows_left = rows_left + coalesce(cardinality(owed_places), 0) - deferred
+    WHERE id = of_batch;
     RETURN coalesce(taken, '{}');
 END $$;
 REVOKE ALL ON FUNCTION take_rows FROM PUBLIC;
 COMMENT ON FUNCTION take_rows IS
-    'Offers the next rows of a query to the batch `named`, and returns the positions of those that it takes. `first` '
-    'is the number of rows offered before. The rows in too_old, which is the result of report_old_rows, are left out. '
-    'Returns null if the batch has ended, or has not read exactly `first` rows.';
+    'Offers the next rows of a query to a batch, and returns the positions of those that it takes. first_position is '
+    'the position of the first of them, and so the number of rows offered before. The keys in beyond_lookback are left '
+    'out. They are unsent rows that the query returned only because it read further back for owed rows (see '
+    'report_old_rows). Returns null if the batch has ended, or has not read exactly first_position rows.';
 GRANT EXECUTE ON FUNCTION take_rows TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION rows_to_offer(keys uuid[], digests bigint[], send text)
@@ -15569,11 +16856,13 @@ BEGIN
            (one.key, CASE send WHEN 'once' THEN 0 ELSE one.digest END) IN (
                SELECT entry.key, CASE send WHEN 'once' THEN 0 ELSE entry.digest END
                FROM (
+                   -- A chunk of entries has 16,384 positions (`position >> 14`). Eight hits in the sample suggest that
+                   -- it has about 1,000 of the offered rows.
                    SELECT batch_id, chunk FROM sample_of_rows(keys) GROUP BY batch_id, chunk HAVING count(*) >= 8
                ) AS near,
                     LATERAL (
                         SELECT *
-                        FROM row_entries AS held
+                        FROM row_entries AS stored
                         WHERE batch_id = near.batch_id AND position >> 14 = near.chunk AND is_current
                         OFFSET 0
                     ) AS entry
@@ -15586,24 +16875,28 @@ COMMENT ON FUNCTION rows_to_offer IS
     'Returns the offered rows, without many of those that count as already sent under the rule `send`. This is only an '
     'optimization: take_rows still checks every row that remains.';
 
-CREATE OR REPLACE FUNCTION finish_rows(named bigint, read integer, is_whole boolean) RETURNS boolean
+CREATE OR REPLACE FUNCTION finish_rows(of_batch bigint, rows_offered integer, is_whole boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own row_batches;
+    this_batch row_batches;
 BEGIN
-    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = named) FOR NO KEY UPDATE;
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
+    -- The watermark must not move past rows that the batch has not read, or has deferred.
     UPDATE row_batches
     SET built_at = coalesce(built_at, clock_timestamp()),
         covers_until = CASE WHEN finish_rows.is_whole AND rows_deferred = 0 THEN covers_until END,
         is_whole = finish_rows.is_whole AND kind = 'file' AND repeats IS NULL
-    WHERE id = named AND rows_read = read AND NOT isempty(held)
-    RETURNING * INTO own;
-    IF own.is_whole THEN
+    WHERE id = of_batch AND rows_read = rows_offered AND NOT isempty(held)
+    RETURNING * INTO this_batch;
+    IF this_batch.is_whole THEN
+        -- `rows_gone` tells people how many rows of a waiting file the source no longer has.
         UPDATE row_batches SET rows_gone = greatest(0, rows_taken - rows_seen)
-        WHERE id = ANY (unsettled_batches_covered_by(own));
-        PERFORM withdraw_unseen_rows(own);
-        -- The batch has read its whole query, so an owed row that it was not offered is missing from the source. The
-        -- limit keeps this statement short, and the next build marks further rows.
+        WHERE id = ANY (unsettled_batches_covered_by(this_batch));
+        PERFORM withdraw_unseen_rows(this_batch);
+        -- The batch has read its whole query, so an owed row that it was not offered is missing from the source.
+        -- `seen_by` is the id of the latest batch that was offered the row, and `carried_by` that of a batch whose file
+        -- has it now. Late and unsure rows are exempt, because a build does not read that far back. The limit keeps
+        -- this statement short, and the next build marks further rows.
         UPDATE row_debts
         SET is_missing = true
         WHERE ctid = ANY (ARRAY(
@@ -15612,28 +16905,42 @@ BEGIN
             WHERE batch_id = ANY (ARRAY(
                 SELECT id
                 FROM row_batches AS origin
-                WHERE record_id = own.record_id AND has_debts AND covers_batch(own, origin)
+                WHERE record_id = this_batch.record_id AND has_debts AND finds_rows_of(this_batch, origin)
             ))
-              AND seen_by < named
+              AND seen_by < of_batch
               AND carried_by IS NULL
               AND NOT is_missing
               AND why NOT IN ('late', 'unsure')
             LIMIT 250000
         ));
     END IF;
-    PERFORM report_stuck_owed_rows(own.record_id);
-    PERFORM note_write_off(named, int4multirange(int4range(0, read)), own.decided_by, own.reason)
-    WHERE own.kind = 'skip';
-    RETURN own.id IS NOT NULL;
+    PERFORM report_stuck_owed_rows(this_batch.record_id);
+    -- A skip is a person's decision, so it goes into the audit log.
+    PERFORM audit_row_decision(
+        of_batch, int4multirange(int4range(0, rows_offered)), this_batch.decided_by, this_batch.reason
+    )
+    WHERE this_batch.kind = 'skip';
+    RETURN this_batch.id IS NOT NULL;
 END $$;
 REVOKE ALL ON FUNCTION finish_rows FROM PUBLIC;
 COMMENT ON FUNCTION finish_rows IS
-    'Ends the batch `named`, which the caller has offered `read` rows. is_whole says that these were all rows of its '
-    'query. Returns false if the batch has given up its rows meanwhile, or a crash has lost some of them.';
+    'Ends a batch to which the caller has offered rows_offered rows. is_whole says that these were all rows of its '
+    'query. Returns false if the batch''s rows have become owed again meanwhile, or a crash has lost some of them.';
 GRANT EXECUTE ON FUNCTION finish_rows TO waybill_worker;
 
+CREATE OR REPLACE FUNCTION abandon_skip(of_batch bigint) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
+    UPDATE row_batches SET expires_at = '-infinity' WHERE id = of_batch AND kind = 'skip' AND built_at IS NULL;
+    PERFORM review_row_batch(of_batch, true) WHERE FOUND;
+END $$;
+REVOKE ALL ON FUNCTION abandon_skip FROM PUBLIC;
+COMMENT ON FUNCTION abandon_skip IS 'Undoes a skip that has failed, without waiting until it expires.';
+GRANT EXECUTE ON FUNCTION abandon_skip TO waybill_worker;
+
 CREATE OR REPLACE FUNCTION skip_run(
-    of_chain uuid, own_version text, seen_since timestamptz, previous timestamptz, run timestamptz, why text,
+    of_chain uuid, host_version text, seen_since timestamptz, previous timestamptz, run timestamptz, why text,
     repeated text
 ) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -15645,16 +16952,16 @@ BEGIN
       AND last_occurrence = previous
       AND EXISTS (
           SELECT FROM destination_versions
-          WHERE destination_id = schedules.destination_id AND in_force_since IS NOT NULL AND digest = own_version
+          WHERE destination_id = schedules.destination_id AND in_force_since IS NOT NULL AND digest = host_version
       );
     RETURN FOUND;
 END $$;
 REVOKE ALL ON FUNCTION skip_run FROM PUBLIC;
 COMMENT ON FUNCTION skip_run IS
-    'Skips the run at the time "run" by moving schedules.since to it, which hosts of every release respect. why is the '
-    'explanation, and repeated is set if the schedule''s own times give several runs the same name. Returns false if '
-    'the schedule has changed since the caller read seen_since and previous, or if own_version is not the active '
-    'version.';
+    'Skips the run at the time "run" of the schedule of_chain by moving schedules.since to it, which hosts of every '
+    'release respect. why is stored in left_out, and repeated, which may be null, in repeated_clash. seen_since and '
+    'previous are the since and last_occurrence that the caller has read. Returns false if they have changed, or if '
+    'host_version is not the digest of the active version.';
 GRANT EXECUTE ON FUNCTION skip_run TO waybill_recovery;
 
 CREATE OR REPLACE FUNCTION clear_clashes() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -15670,6 +16977,7 @@ COMMENT ON FUNCTION clear_clashes IS
 
 CREATE OR REPLACE FUNCTION flag_open_periods(destination uuid) RETURNS void LANGUAGE sql
 BEGIN ATOMIC
+    -- Only the schedules whose flag is wrong are selected, and their flag is toggled.
     UPDATE schedules
     SET problem = CASE WHEN problem IS NULL THEN 'open_period' END
     WHERE destination_id = destination
@@ -15699,6 +17007,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     left_open open_periods;
 BEGIN
+    -- Lock the destination first, as a change of the destination does, to avoid a deadlock.
     PERFORM FROM destinations WHERE id = (SELECT destination_id FROM open_periods WHERE id = period) FOR KEY SHARE;
     SELECT * INTO left_open FROM open_periods WHERE id = period AND closed_at IS NULL FOR UPDATE;
     IF NOT FOUND THEN
@@ -15727,23 +17036,24 @@ END $$;
 REVOKE ALL ON FUNCTION close_period FROM PUBLIC;
 COMMENT ON FUNCTION close_period IS
     'Records a person''s decision about an open period. It creates the job with this id, key and parameters, or skips '
-    'the period if job is null. Returns Closed, NotOpen, KeyTaken, or Held if the installation or the schedule is in '
-    'recovery mode.';
+    'the period if job is null. Returns Closed, NotOpen (it is already closed, or does not exist), KeyTaken (the '
+    'delivery key exists), or Held if the installation or the schedule is in recovery mode.';
 GRANT EXECUTE ON FUNCTION close_period TO waybill_api;
 
-CREATE OR REPLACE FUNCTION awaits_query_approval(bound scheduled_jobs) RETURNS boolean
+CREATE OR REPLACE FUNCTION awaits_query_approval(binding scheduled_jobs) RETURNS boolean
 LANGUAGE sql STABLE
 RETURN EXISTS (
-    SELECT FROM export_jobs WHERE id = (bound).job_id AND destination_id = (bound).destination_id AND status = 'Queued'
+    SELECT FROM export_jobs
+    WHERE id = (binding).job_id AND destination_id = (binding).destination_id AND status = 'Queued'
 )
 AND EXISTS (
     SELECT FROM destination_versions
-    WHERE destination_id = (bound).destination_id
+    WHERE destination_id = (binding).destination_id
       AND in_force_since IS NOT NULL
-      AND query_digest IS DISTINCT FROM (bound).query_digest
+      AND query_digest IS DISTINCT FROM (binding).query_digest
 )
 -- A job that sends a kept file runs no query.
-AND NOT EXISTS (SELECT FROM kept_files WHERE job_id = (bound).job_id AND is_fixed);
+AND NOT EXISTS (SELECT FROM kept_files WHERE job_id = (binding).job_id AND is_fixed);
 REVOKE ALL ON FUNCTION awaits_query_approval FROM PUBLIC;
 COMMENT ON FUNCTION awaits_query_approval IS
     'True if a scheduled job is queued, and was created for other queries than those of the active version.';
@@ -15772,11 +17082,11 @@ DECLARE
     job uuid;
 BEGIN
     FOR job IN
-        UPDATE scheduled_jobs AS bound SET query_digest = active.query_digest
+        UPDATE scheduled_jobs AS binding SET query_digest = active.query_digest
         FROM destination_versions AS active
-        WHERE bound.job_id = ANY (jobs) AND awaits_query_approval(bound)
-          AND active.destination_id = bound.destination_id AND active.in_force_since IS NOT NULL
-        RETURNING bound.job_id
+        WHERE binding.job_id = ANY (jobs) AND awaits_query_approval(binding)
+          AND active.destination_id = binding.destination_id AND active.in_force_since IS NOT NULL
+        RETURNING binding.job_id
     LOOP
         PERFORM wake_job(job);
         RETURN NEXT job;
@@ -15795,6 +17105,7 @@ BEGIN
     INSERT INTO scheduled_jobs (job_id, destination_id, chain, scope_keys, query_digest)
     SELECT NEW.id, earlier.destination_id, earlier.chain, earlier.scope_keys,
            coalesce(
+               -- `standing_order_id` is set for an automatic retry.
                CASE WHEN NEW.standing_order_id IS NULL THEN queries_for_earlier_period(earlier.chain) END,
                earlier.query_digest
            )
@@ -15809,13 +17120,16 @@ COMMENT ON FUNCTION bind_replacement_to_queries IS
     'Binds the replacement of a scheduled job to its queries. A person''s retry gets those of '
     'queries_for_earlier_period, if any. An automatic retry keeps those of the previous job.';
 
-CREATE OR REPLACE FUNCTION has_same_times(before jsonb, after jsonb) RETURNS boolean
+CREATE OR REPLACE FUNCTION adds_no_runs(before jsonb, after jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE
 RETURN coalesce(
     before -> 'cron' = after -> 'cron'
         AND before -> 'time_zone' = after -> 'time_zone'
         AND coalesce(before ->> 'on_day_off', 'skip') = coalesce(after ->> 'on_day_off', 'skip')
         AND (
+            -- With on_day_off = before or after, days off only move runs. Otherwise a day that stops being a day off
+            -- adds a run, so all earlier days off must remain. The calendar's do not matter with on_day_off = run,
+            -- which ignores them.
             after ->> 'on_day_off' IN ('before', 'after')
             OR (
                 after -> 'days_off' @> (before -> 'days_off')
@@ -15827,11 +17141,11 @@ RETURN coalesce(
         ),
     false
 );
-REVOKE ALL ON FUNCTION has_same_times FROM PUBLIC;
-COMMENT ON FUNCTION has_same_times IS
+REVOKE ALL ON FUNCTION adds_no_runs FROM PUBLIC;
+COMMENT ON FUNCTION adds_no_runs IS
     'True if the definition "after" of a schedule has no run that the definition "before" lacks. A run that is only '
     'moved by a change of the days off counts as the same run, so it is caught up if its new time has passed.';
-GRANT EXECUTE ON FUNCTION has_same_times TO PUBLIC;
+GRANT EXECUTE ON FUNCTION adds_no_runs TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION sync_schedules(destination uuid, definitions jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -15840,6 +17154,7 @@ DECLARE
     -- This identifies the schedules that the current transaction has removed or restored. It is not used as a time.
     this_transaction CONSTANT timestamptz := transaction_timestamp();
 BEGIN
+    -- A destination has a row in `retirements` while it is retired.
     UPDATE retirements SET schedules = definitions WHERE destination_id = destination;
     IF FOUND THEN
         RETURN;
@@ -15864,9 +17179,11 @@ BEGIN
     FROM gone;
 
     FOR wanted IN
+        -- `one` is a new definition. may_absorb says that its schedule may take over a removed chain, as explained
+        -- below.
         WITH listed AS (
             SELECT one, one ->> 'name' AS name, known.chain IS NULL AS is_new,
-                   known.last_occurrence IS NULL OR NOT has_same_times(known.definition, one) AS may_absorb
+                   known.last_occurrence IS NULL OR NOT adds_no_runs(known.definition, one) AS may_absorb
             FROM jsonb_array_elements(definitions) AS one
             LEFT JOIN schedules AS known ON known.destination_id = destination AND known.name = one ->> 'name'
         ),
@@ -15885,7 +17202,7 @@ BEGIN
                   ELSE same_scope AND may_absorb AND removed.removed_at = this_transaction
               END
             ORDER BY removed.chain, same_scope DESC, listed.name = removed.name DESC,
-                     has_same_times(removed.definition, one) DESC, is_new DESC, listed.name
+                     adds_no_runs(removed.definition, one) DESC, is_new DESC, listed.name
         )
         SELECT one, name, is_new,
                coalesce(
@@ -15902,8 +17219,10 @@ BEGIN
         FROM database_history()
         ON CONFLICT (destination_id, name) DO UPDATE
         SET definition = excluded.definition,
+            -- A definition with new times starts from now, the column's default, so that its past runs are not caught
+            -- up.
             since = CASE
-                WHEN has_same_times(known.definition, excluded.definition) THEN known.since
+                WHEN adds_no_runs(known.definition, excluded.definition) THEN known.since
                 ELSE excluded.since
             END;
 
@@ -15947,7 +17266,7 @@ BEGIN
                 END,
                 -- A schedule that is only renamed still catches up on every run that is due.
                 since = CASE
-                    WHEN former.removed_at = this_transaction AND has_same_times(former.definition, wanted.one)
+                    WHEN former.removed_at = this_transaction AND adds_no_runs(former.definition, wanted.one)
                         THEN former.since
                     ELSE successor.since
                 END
@@ -15973,17 +17292,18 @@ REVOKE ALL ON FUNCTION sync_schedules FROM PUBLIC;
 COMMENT ON FUNCTION sync_schedules IS
     'Replaces a destination''s schedules with these definitions. Each schedule continues its own chain of periods, or '
     'that of a removed schedule with the same scope or name. For a retired destination, the definitions are only '
-    'stored, and take effect when it is resumed.';
+    'stored, and take effect when it is resumed. definitions is an array of the schedules in the destination''s rules, '
+    'each with its name, its scope and the settings for its times.';
 
 CREATE OR REPLACE FUNCTION create_period_job(
-    destination uuid, of_chain uuid, queries text, due timestamptz, creator text,
-    job uuid, key text, parameters jsonb, expected_by timestamptz, latest timestamptz) RETURNS boolean
+    destination uuid, of_chain uuid, queries_digest text, due timestamptz, creator text,
+    job uuid, key text, parameters jsonb, expected_by timestamptz, send_until timestamptz) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
     tenant uuid := (SELECT tenant_id FROM destinations WHERE id = destination);
 BEGIN
     INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, deadline, not_after)
-    VALUES (tenant, key, job, expected_by, latest) ON CONFLICT DO NOTHING;
+    VALUES (tenant, key, job, expected_by, send_until) ON CONFLICT DO NOTHING;
     IF NOT FOUND THEN
         RETURN false;
     END IF;
@@ -15994,19 +17314,19 @@ BEGIN
     SELECT job, tenant, 'Queued', 1, destination, parameters, key, creator, due, clock_timestamp(), system, timeline
     FROM database_history();
     INSERT INTO scheduled_jobs (job_id, destination_id, chain, scope_keys, query_digest)
-    VALUES (job, destination, of_chain, ARRAY(SELECT jsonb_object_keys(parameters)), queries);
+    VALUES (job, destination, of_chain, ARRAY(SELECT jsonb_object_keys(parameters)), queries_digest);
     PERFORM wake_job(job);
     RETURN true;
 END $$;
 REVOKE ALL ON FUNCTION create_period_job FROM PUBLIC;
 COMMENT ON FUNCTION create_period_job IS
-    'Creates and wakes the job for one period of a schedule. due is the end of the period, queries the query digest, '
-    'expected_by the deadline, and latest the time after which it must not be sent. Returns false if the delivery key '
-    'is taken.';
+    'Creates and wakes the job for one period of a schedule, with this id, delivery key and parameters (its scope). '
+    'due is the end of the period, queries_digest identifies the queries that it must run, expected_by is the '
+    'deadline, and send_until the time after which it must not be sent. Returns false if the delivery key is taken.';
 
 CREATE OR REPLACE FUNCTION create_occurrence(
-    destination uuid, own_definition jsonb, own_queries text, previous timestamptz, due timestamptz,
-    job uuid, key text, unusable_key text, parameters jsonb, expected_by timestamptz, latest timestamptz,
+    destination uuid, host_definition jsonb, host_queries text, previous timestamptz, due timestamptz,
+    job uuid, key text, unusable_key text, parameters jsonb, expected_by timestamptz, send_until timestamptz,
     OUT moved_on boolean, OUT left_open text)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -16023,14 +17343,14 @@ BEGIN
             first_start, CASE WHEN previous IS NULL THEN (parameters ->> 'period_start')::timestamptz END, '-infinity'
         )
     WHERE destination_id = destination
-      AND name = own_definition ->> 'name'
-      AND definition = own_definition
+      AND name = host_definition ->> 'name'
+      AND definition = host_definition
       AND last_occurrence IS NOT DISTINCT FROM previous
       AND due > greatest(since, last_occurrence)
       AND due <= clock_timestamp()
       AND EXISTS (
           SELECT FROM destination_versions
-          WHERE destination_id = destination AND in_force_since IS NOT NULL AND query_digest = own_queries
+          WHERE destination_id = destination AND in_force_since IS NOT NULL AND query_digest = host_queries
       )
       AND history_is_known(NULL, known_system, known_timeline, true)
     RETURNING * INTO schedule;
@@ -16039,8 +17359,8 @@ BEGIN
         RETURN;
     END IF;
     IF unusable_key IS NULL THEN
-        IF create_period_job(destination, schedule.chain, own_queries, due, 'schedule ' || schedule.name,
-                             job, key, parameters, expected_by, latest) THEN
+        IF create_period_job(destination, schedule.chain, host_queries, due, 'schedule ' || schedule.name,
+                             job, key, parameters, expected_by, send_until) THEN
             RETURN;
         END IF;
     END IF;
@@ -16049,7 +17369,7 @@ BEGIN
     left_open := coalesce(unusable_key, format('the delivery key %s was taken', key));
     INSERT INTO open_periods (destination_id, chain, period_start, period_end, scope, query_digest, why)
     VALUES (destination, schedule.chain, (parameters ->> 'period_start')::timestamptz, due,
-            own_definition -> 'scope', own_queries, left_open);
+            host_definition -> 'scope', host_queries, left_open);
     PERFORM flag_open_periods(destination);
     PERFORM announce('schedule.period_open', tenant, destination, NULL, jsonb_build_object(
         'why', format('The schedule %s made no job for the period from %s to %s, because %s.',
@@ -16059,7 +17379,9 @@ REVOKE ALL ON FUNCTION create_occurrence FROM PUBLIC;
 COMMENT ON FUNCTION create_occurrence IS
     'Advances a schedule from the run at "previous" to the run at "due", and creates that run''s job. If the key is '
     'taken, or unusable_key gives a reason why there is no valid key, it records an open period instead and returns '
-    'the reason in left_open. moved_on is false if nothing was done, for example because another host was first.';
+    'the reason in left_open. moved_on is false if nothing was done, for example because another host was first. '
+    'host_definition and host_queries are the schedule''s definition and the query digest that the calling host has. '
+    'The other parameters are as in create_period_job, and parameters includes period_start and period_end.';
 GRANT EXECUTE ON FUNCTION create_occurrence TO waybill_recovery;
 
 CREATE OR REPLACE FUNCTION run_schedule_now(
@@ -16105,7 +17427,7 @@ REVOKE ALL ON FUNCTION run_schedule_now FROM PUBLIC;
 COMMENT ON FUNCTION run_schedule_now IS
     'Ends a schedule''s current period early, at period_end, and creates its job. The next period starts there. '
     'Returns Created, KeyTaken, Moved if the schedule has changed or run since the caller read it, or Held in recovery '
-    'mode.';
+    'mode. known_definition and previous are the definition and the last_occurrence that the caller has read.';
 GRANT EXECUTE ON FUNCTION run_schedule_now TO waybill_api;
 
 CREATE OR REPLACE FUNCTION close_removed_schedule(of_chain uuid) RETURNS boolean
@@ -16118,8 +17440,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION close_removed_schedule FROM PUBLIC;
 COMMENT ON FUNCTION close_removed_schedule IS
-    'Records a person''s decision that the time since the last period of a removed schedule needs no file. Returns '
-    'false if there is no such schedule, or it is already closed.';
+    'Records a person''s decision that the time since the last period of a removed schedule needs no file. A schedule '
+    'that continues its chain starts no earlier than now. Returns false if there is no such schedule, or it is already '
+    'closed.';
 GRANT EXECUTE ON FUNCTION close_removed_schedule TO waybill_api;
 
 CREATE OR REPLACE FUNCTION is_discarded(member export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -16127,7 +17450,8 @@ BEGIN
     RETURN EXISTS (
         SELECT FROM public.export_jobs AS rebuild
         WHERE rebuild.tenant_id = member.tenant_id
-          AND rebuild.delivery_key = public.owed_key(member)
+          AND rebuild.delivery_key = public.main_delivery_key(member)
+          -- `builds_anew` marks a replacement that builds new files instead of sending the kept ones.
           AND rebuild.builds_anew
           AND rebuild.created_at > member.created_at
     );
@@ -16142,6 +17466,7 @@ CREATE OR REPLACE FUNCTION members_of(of_set uuid) RETURNS SETOF export_jobs LAN
     FROM public.export_jobs AS member
     WHERE member_of = of_set
       AND replaces_job_id IS NULL
+      -- Only a canceled member can be discarded, and CASE avoids the call for all others.
       AND CASE WHEN status = 'Canceled' THEN NOT public.is_discarded(member) ELSE true END
 $$;
 REVOKE ALL ON FUNCTION members_of FROM PUBLIC;
@@ -16214,36 +17539,40 @@ COMMENT ON FUNCTION jobs_of_set IS
     'Completed job, else one with an unknown outcome, else the newest. For a job outside a set, it returns one row.';
 GRANT EXECUTE ON FUNCTION jobs_of_set TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION add_member(own export_jobs, of_set uuid, place integer, resent uuid) RETURNS uuid LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION add_member(set_job export_jobs, of_set uuid, place integer, resent uuid) RETURNS uuid
+LANGUAGE plpgsql AS $$
 DECLARE
     member uuid := gen_random_uuid();
     -- Keys that people choose cannot contain a slash, so this key is free. A set that is built again continues the
     -- numbering after its discarded members.
-    key text := own.delivery_key || '/'
+    key text := set_job.delivery_key || '/'
         || (SELECT count(*) + 1 FROM export_jobs WHERE member_of = of_set AND replaces_job_id IS NULL);
 BEGIN
+    -- A member inherits the set's `not_after`, unless a person has retried the set. `partner_key` is the key that file
+    -- names and acknowledgments show, which is the set's.
     INSERT INTO deliveries (
         tenant_id, delivery_key, original_job_id, not_after, partner_key, position_in_set, resend_reason
     )
     SELECT tenant_id, key, member,
-           CASE WHEN own.replaces_job_id IS NULL OR own.standing_order_id IS NOT NULL THEN not_after END,
+           CASE WHEN set_job.replaces_job_id IS NULL OR set_job.standing_order_id IS NOT NULL THEN not_after END,
            coalesce(partner_key, delivery_key), place, resend_reason
     FROM deliveries
-    WHERE tenant_id = own.tenant_id AND delivery_key = own.delivery_key;
+    WHERE tenant_id = set_job.tenant_id AND delivery_key = set_job.delivery_key;
     INSERT INTO export_jobs (
         id, tenant_id, status, version, destination_id, scope, priority, delivery_key, created_by, woken_at,
         known_system, known_timeline, trace_parent, member_of, resends, built_by
     )
-    SELECT member, own.tenant_id, 'Queued', 1, own.destination_id, own.scope, own.priority, key, own.created_by,
-           clock_timestamp(), system, timeline, own.trace_parent, of_set, resent, own.built_by
+    SELECT member, set_job.tenant_id, 'Queued', 1, set_job.destination_id, set_job.scope, set_job.priority, key,
+           set_job.created_by, clock_timestamp(), system, timeline, set_job.trace_parent, of_set, resent,
+           set_job.built_by
     FROM database_history();
     PERFORM wake_job(member);
     RETURN member;
 END $$;
 REVOKE ALL ON FUNCTION add_member FROM PUBLIC;
 COMMENT ON FUNCTION add_member IS
-    'Creates and wakes the job that sends the file at this place in a set, and returns its id. own is the set''s own '
-    'job. If the set is a resend, resent is the original job of the file that is sent again.';
+    'Creates and wakes the job that sends the file at this place in a set, and returns its id. set_job is the set''s '
+    'own job. If the set is a resend, resent is the original job of the file that is sent again.';
 
 CREATE OR REPLACE FUNCTION set_has_ended(of_set uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -16259,7 +17588,7 @@ GRANT EXECUTE ON FUNCTION set_has_ended TO PUBLIC;
 CREATE OR REPLACE FUNCTION set_given_up_by(of_set uuid) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_set);
+    set_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_set);
 BEGIN
     RETURN (
         SELECT person
@@ -16267,12 +17596,13 @@ BEGIN
             SELECT requested_by, recorded_at
             FROM export_jobs AS one
             JOIN cancellation_requests AS request ON request.tenant_id = one.tenant_id AND request.job_id = one.id
-            WHERE one.tenant_id = own.tenant_id AND one.delivery_key = own.delivery_key
+            WHERE one.tenant_id = set_job.tenant_id AND one.delivery_key = set_job.delivery_key
             UNION ALL
+            -- Giving up a delivery closes its problem as 'dismissed'.
             SELECT dismissed_by, closed_at
             FROM problems
-            WHERE tenant_id = own.tenant_id
-              AND delivery_key = own.delivery_key
+            WHERE tenant_id = set_job.tenant_id
+              AND delivery_key = set_job.delivery_key
               AND closed_as = 'dismissed'
               AND state = 'failed'
         ) AS decision (person, at)
@@ -16288,8 +17618,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION set_given_up_by FROM PUBLIC;
 COMMENT ON FUNCTION set_given_up_by IS
-    'Returns the person who has canceled a set or dismissed its failure, or null. Such a set ends as soon as one of '
-    'its files has failed.';
+    'Returns the person who has canceled a set or given it up after a failure, or null. Such a set ends as soon as one '
+    'of its files has failed.';
 GRANT EXECUTE ON FUNCTION set_given_up_by TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -16313,10 +17643,10 @@ BEGIN
         RETURN false;
     END IF;
     RETURN NOT EXISTS (
-            SELECT FROM jobs_with_keys(sender.tenant_id, ARRAY[owed_key(sender)]) AS last
+            SELECT FROM jobs_with_keys(sender.tenant_id, ARRAY[main_delivery_key(sender)]) AS last
             WHERE status = 'Completed'
-              -- If the last file has no rows of its own, it is a manifest (a list of the set's files). By refusing it,
-              -- the partner may have refused the whole set.
+              -- If the last file has no rows of its own (in `row_files`), it is a list of the set's files. By refusing
+              -- it, the partner may have refused the whole set.
               AND (
                   NOT partner_has_refused(last)
                   OR EXISTS (
@@ -16336,16 +17666,18 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION is_unconfirmed_member FROM PUBLIC;
 COMMENT ON FUNCTION is_unconfirmed_member IS
-    'True if a file has arrived that the partner has neither accepted nor refused, and the last file of its set is '
-    'missing or is a refused manifest. A partner who waits for the last file has then processed none of its rows.';
+    'True if a member''s file has arrived that the partner has neither accepted nor refused, and the last file of its '
+    'set is missing or is a refused list of files. A partner who waits for the last file has then processed none of '
+    'its rows.';
 GRANT EXECUTE ON FUNCTION is_unconfirmed_member TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION cancel_part(job export_jobs, person text, why text, as_refusal boolean DEFAULT NULL) RETURNS void
+CREATE OR REPLACE FUNCTION cancel_single_job(job export_jobs, person text, why text, as_refusal boolean DEFAULT NULL) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
     request uuid := gen_random_uuid();
 BEGIN
+    -- The `found_` columns record the state in which the request found the job.
     INSERT INTO public.cancellation_requests (
         tenant_id, id, job_id, requested_by, reason, outcome, found_status, found_attempt_id, found_attempt_count,
         found_delivery_authorized_at, is_refusal
@@ -16365,19 +17697,19 @@ BEGIN
         UPDATE public.export_jobs SET stop_request_id = request WHERE id = job.id;
     END IF;
 END $$;
-REVOKE ALL ON FUNCTION cancel_part FROM PUBLIC;
-COMMENT ON FUNCTION cancel_part IS
+REVOKE ALL ON FUNCTION cancel_single_job FROM PUBLIC;
+COMMENT ON FUNCTION cancel_single_job IS
     'Records a cancellation request for one job, and cancels the job if it is queued, or asks it to stop if it is '
     'running. It is used for the members of a set, the pieces of a run, and with as_refusal for a file that an '
     'approver refused. The caller must hold the job''s row lock.';
-GRANT EXECUTE ON FUNCTION cancel_part TO PUBLIC;
+GRANT EXECUTE ON FUNCTION cancel_single_job TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION cancel_members(named uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION cancel_members(of_job uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
-    of_set uuid := (SELECT public.set_of(one) FROM public.export_jobs AS one WHERE id = named AND member_of IS NULL);
+    of_set uuid := (SELECT public.set_of(one) FROM public.export_jobs AS one WHERE id = of_job AND member_of IS NULL);
 BEGIN
     IF of_set IS NULL THEN
-        RETURN public.cancel_pieces(named, person, why);
+        RETURN public.cancel_pieces(of_job, person, why);
     END IF;
     -- A member that is about to be authorized to send (cutoff 2) either waits for these locks, or has committed, in
     -- which case the next statement sees it.
@@ -16390,16 +17722,28 @@ BEGIN
     ) THEN
         RETURN 'HistoryUnknown';
     END IF;
-    PERFORM public.cancel_part(member, person, why) FROM public.export_jobs AS member
+    PERFORM public.cancel_single_job(member, person, why) FROM public.export_jobs AS member
     WHERE member_of = of_set AND status IN ('Queued', 'Running') AND stop_request_id IS NULL;
     RETURN 'Done';
 END $$;
 REVOKE ALL ON FUNCTION cancel_members FROM PUBLIC;
 COMMENT ON FUNCTION cancel_members IS
-    'Cancels all members of the set of the job "named", or none. Returns Done, TooLate if a member may have arrived, '
-    'or HistoryUnknown if one is in recovery mode. For any job but a set''s own, it calls cancel_pieces. The caller '
-    'must hold the row lock of the named job.';
+    'Cancels all members of the set of of_job, or none. Returns Done, TooLate if a member may have arrived, or '
+    'HistoryUnknown if one is in recovery mode. For any job but a set''s own, it returns the result of cancel_pieces. '
+    'The caller must hold the row lock of of_job.';
 GRANT EXECUTE ON FUNCTION cancel_members TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION wake_set(of_set uuid) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    PERFORM wake_job(id)
+    FROM (SELECT (job).id FROM jobs_of_set(of_set) WHERE (job).status = 'Queued' ORDER BY place LIMIT 1) AS next;
+END $$;
+REVOKE ALL ON FUNCTION wake_set FROM PUBLIC;
+COMMENT ON FUNCTION wake_set IS
+    'Wakes the first queued job of a set. When that job ends, it wakes the next. For a job outside a set, such as a '
+    'run, it wakes the delivery''s job if that is queued.';
+GRANT EXECUTE ON FUNCTION wake_set TO waybill_api;
 
 CREATE OR REPLACE FUNCTION advance_set(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -16416,11 +17760,15 @@ BEGIN
     END IF;
 END $$;
 REVOKE ALL ON FUNCTION advance_set FROM PUBLIC;
-COMMENT ON FUNCTION advance_set IS 'Wakes the next job of a set or a run when one of its jobs ends.';
+COMMENT ON FUNCTION advance_set IS
+    'Wakes the next job of a set or a run when one of its jobs ends. former and changed are that job''s row before and '
+    'after the change.';
 
 CREATE OR REPLACE FUNCTION status_of_piece(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
     IF job.status <> 'Failed' THEN
+        -- The rejection rows_moved_on means that the ledger's rows have changed since the build, so that the file must
+        -- not be sent as it is.
         RETURN CASE WHEN job.status = 'Completed' THEN 'delivered' WHEN job.status = 'OutcomeUnknown' THEN 'unknown'
                     WHEN job.status IN ('Queued', 'Running', 'Delivering') THEN 'under_way'
                     WHEN job.rejection ->> 'code' = 'rows_moved_on' THEN 'postponed' ELSE 'unsent' END;
@@ -16431,6 +17779,8 @@ BEGIN
           AND (
               created_at > job.created_at
               OR EXISTS (
+                  -- OFFSET 0 keeps PostgreSQL from merging a subquery into a join, so that it stays an index lookup for
+                  -- each row.
                   SELECT FROM cancellation_requests
                   WHERE tenant_id = one.tenant_id AND job_id = one.id AND recorded_at > job.created_at
                   OFFSET 0
@@ -16446,10 +17796,13 @@ BEGIN
              AND state = 'failed'
        )
     THEN
+        -- The failed job has a replacement, or a person has canceled it or given it up (closed its problem as
+        -- 'dismissed').
         RETURN 'unsent';
     END IF;
-    -- A piece is postponed if it failed only because the partner was unavailable. A purge removes the event that shows
-    -- this, but it skips pieces that need attention, so a purged piece must have been postponed.
+    -- A piece is postponed if it failed only because the partner's API was unavailable, which the worker marks with
+    -- was_unavailable. A purge removes the event that shows this, but it skips pieces that need attention, so a purged
+    -- piece must have been postponed.
     RETURN CASE
         WHEN job.purged_at IS NOT NULL
             OR EXISTS (
@@ -16467,13 +17820,13 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION status_of_piece FROM PUBLIC;
 COMMENT ON FUNCTION status_of_piece IS
-    'Returns the status of a piece''s job: delivered, unknown, under_way, failed (it keeps its rows until a person '
-    'decides), postponed (its rows go into a later piece, as when an API was busy) or unsent (given up, replaced or '
-    'too late).';
+    'Returns the status of a piece''s job: delivered, unknown (it may have arrived), under_way (queued or in '
+    'progress), failed (it keeps its rows until a person decides), postponed (its rows go into a later piece, as when '
+    'an API was busy) or unsent (given up, replaced or too late).';
 
-CREATE OR REPLACE FUNCTION is_retried_by_its_run(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION is_retried_by_its_run(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    piece export_jobs := (SELECT one FROM export_jobs AS one WHERE id = named);
+    piece export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
     RETURN piece.piece_of IS NOT NULL AND status_of_piece(piece) = 'postponed'
        AND EXISTS (SELECT FROM jobs_of_set(piece.piece_of) WHERE (job).status IN ('Queued', 'Running'));
@@ -16491,10 +17844,10 @@ COMMENT ON FUNCTION is_batch_of_piece IS
     'True if the batch belongs to a piece. Such a batch keeps its ledger entries when its rows are owed again, because '
     'its owed rows are found through them.';
 
-CREATE OR REPLACE FUNCTION is_queued_piece(named uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION is_queued_piece(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN coalesce(
-        (SELECT piece_of IS NOT NULL AND status = 'Queued' FROM public.export_jobs WHERE id = named), false
+        (SELECT piece_of IS NOT NULL AND status = 'Queued' FROM public.export_jobs WHERE id = of_job), false
     );
 END $$;
 REVOKE ALL ON FUNCTION is_queued_piece FROM PUBLIC;
@@ -16502,12 +17855,13 @@ COMMENT ON FUNCTION is_queued_piece IS
     'True if the job is a queued piece. No row of its batch can have arrived or be owed again, so callers can skip it. '
     'This is only an optimization for runs with thousands of waiting pieces.';
 
-CREATE OR REPLACE FUNCTION end_piece(piece export_jobs, was text) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION end_piece(piece export_jobs, former_status text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    -- Close the batch at once if all its rows have arrived (`held` covers every position). The next build would do that
-    -- too, but until then every report would have to examine each piece.
+    -- Close the batch at once if all its rows have arrived, which means that `held`, the positions of the rows that
+    -- have arrived or still may, covers every position. The next build would do that too, but until then every report
+    -- would have to examine each piece. So a batch that is locked can be skipped.
     UPDATE row_batches SET is_open = false
-    WHERE (was, piece.status) = ('Delivering', 'Completed')
+    WHERE (former_status, piece.status) = ('Delivering', 'Completed')
       AND id = (SELECT id FROM row_batches WHERE job_id = piece.id AND held = '{[0,)}' FOR NO KEY UPDATE SKIP LOCKED);
     -- A cancellation wakes the run once, however many pieces it ends.
     PERFORM wake_set(piece.piece_of)
@@ -16515,8 +17869,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION end_piece FROM PUBLIC;
 COMMENT ON FUNCTION end_piece IS
-    'Closes the batch of a delivered piece, and wakes the run when no piece is left in the queue. was is the piece''s '
-    'previous status.';
+    'Closes the batch of a delivered piece, which marks its outcome as settled, and wakes the run when no piece is '
+    'left in the queue.';
 
 CREATE OR REPLACE FUNCTION has_queued_piece(run uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET enable_bitmapscan = off AS $$
@@ -16527,12 +17881,13 @@ REVOKE ALL ON FUNCTION has_queued_piece FROM PUBLIC;
 COMMENT ON FUNCTION has_queued_piece IS
     'True if a piece of the run is queued. The planner settings force an index scan, which stops at the first match.';
 
-CREATE OR REPLACE FUNCTION cancel_pieces(named uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION cancel_pieces(of_job uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
-    own public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = named);
-    run uuid := coalesce(own.replaces_job_id, named);
+    this_job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = of_job);
+    run uuid := coalesce(this_job.replaces_job_id, of_job);
 BEGIN
-    PERFORM public.wake_set(own.piece_of) WHERE own.piece_of IS NOT NULL;
+    -- If the job being canceled is itself a piece, its run must decide what to do next.
+    PERFORM public.wake_set(this_job.piece_of) WHERE this_job.piece_of IS NOT NULL;
     IF NOT EXISTS (SELECT FROM public.export_jobs WHERE piece_of = run) THEN
         RETURN 'Done';
     END IF;
@@ -16550,7 +17905,7 @@ BEGIN
     END IF;
     -- A failed piece that may have arrived is not canceled. It remains an open problem, because reporting it as
     -- canceled would suggest that nothing was sent.
-    PERFORM public.cancel_part(one, person, why) FROM public.export_jobs AS one
+    PERFORM public.cancel_single_job(one, person, why) FROM public.export_jobs AS one
     WHERE piece_of = run AND stop_request_id IS NULL
       AND (status IN ('Queued', 'Running') OR (status = 'Failed' AND (public.arrival_of(one)).arrival = 'never'));
     PERFORM public.wake_set(run);
@@ -16558,9 +17913,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION cancel_pieces FROM PUBLIC;
 COMMENT ON FUNCTION cancel_pieces IS
-    'Cancels the pieces of the run "named" that have not been sent. Returns Done, TooLate if other pieces were sent or '
+    'Cancels the pieces of the run of_job that have not been sent. Returns Done, TooLate if other pieces were sent or '
     'may have been, or HistoryUnknown without canceling any if one is in recovery mode. The caller must hold the row '
-    'lock of the named job.';
+    'lock of of_job.';
 GRANT EXECUTE ON FUNCTION cancel_pieces TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION still_owed(destination uuid) RETURNS jsonb
@@ -16579,6 +17934,7 @@ BEGIN
             'problems', (
                 SELECT count(*)
                 FROM open_problems
+                -- Unknown outcomes are counted above.
                 WHERE destination_id = destination AND needs_person AND state <> 'unknown'
             ),
             'rows', (SELECT count(*) FROM owed_rows_at(destination)),
@@ -16597,6 +17953,7 @@ BEGIN
                     SELECT name, last_occurrence
                     FROM removed_schedules
                     WHERE destination_id = destination
+                      -- A schedule that only the retirement has closed is still listed.
                       AND (
                           NOT closed
                           OR chain IN (SELECT unnest(chains) FROM retirements WHERE destination_id = destination)
@@ -16621,19 +17978,20 @@ DECLARE
     definitions jsonb;
     owed jsonb;
 BEGIN
-    -- The scheduler and the registrar lock this row too. Another request can still create a job at this very moment.
-    -- That job stays queued, and `retirement_concerns` reports it.
+    -- The scheduler locks this row too, and so does the registrar, which stores a host's bundles in the database.
+    -- Another request can still create a job at this very moment. That job stays queued, and `retirement_concerns`
+    -- reports it.
     SELECT tenant_id INTO STRICT tenant FROM destinations WHERE id = destination FOR UPDATE;
     IF NOT is_retired(destination) THEN
         UPDATE destinations SET enabled = false WHERE id = destination;
         definitions := (SELECT jsonb_agg(definition) FROM schedules WHERE destination_id = destination);
         PERFORM sync_schedules(destination, '[]');
-        WITH ended AS (
+        WITH closed_schedules AS (
             UPDATE removed_schedules SET closed = true WHERE destination_id = destination AND NOT closed RETURNING chain
         ),
-        unexpected AS (DELETE FROM expected_files WHERE destination_id = destination RETURNING definition)
+        removed_deadlines AS (DELETE FROM expected_files WHERE destination_id = destination RETURNING definition)
         INSERT INTO retirements (destination_id, chains, schedules, expected)
-        VALUES (destination, ARRAY(TABLE ended), definitions, (TABLE unexpected));
+        VALUES (destination, ARRAY(TABLE closed_schedules), definitions, (TABLE removed_deadlines));
     END IF;
     owed := still_owed(destination);
     INSERT INTO audit (tenant_id, actor, action, target, detail)
@@ -16697,16 +18055,17 @@ COMMENT ON FUNCTION describe_changes IS
     'does.';
 GRANT EXECUTE ON FUNCTION describe_changes TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION audit_version(own_host text, destination uuid, what text, reason text) RETURNS void LANGUAGE sql
+CREATE OR REPLACE FUNCTION audit_version(this_host text, destination uuid, audit_action text, reason text) RETURNS void
+LANGUAGE sql
 BEGIN ATOMIC
     INSERT INTO audit (tenant_id, actor, action, target, detail, origin, outcome)
-    SELECT tenant_id, 'host ' || own_host, what, id::text, jsonb_build_object('reason', reason),
+    SELECT tenant_id, 'host ' || this_host, audit_action, id::text, jsonb_build_object('reason', reason),
            format('%s, login %s', coalesce(host(inet_client_addr()), 'local socket'), session_user), 'Done'
     FROM destinations WHERE id = destination;
 END;
 REVOKE ALL ON FUNCTION audit_version FROM PUBLIC;
 COMMENT ON FUNCTION audit_version IS
-    'Writes an audit entry about a change in a host''s partners directory. what is the action.';
+    'Writes an audit entry about a change in a host''s partners directory.';
 
 CREATE OR REPLACE FUNCTION describe_signers(version jsonb) RETURNS text LANGUAGE sql IMMUTABLE
     RETURN (SELECT 'signed by ' || string_agg(name, ', ')
@@ -16716,66 +18075,83 @@ COMMENT ON FUNCTION describe_signers IS
     'Returns "signed by" and the signers of a version that a host presents, or null if it has none.';
 GRANT EXECUTE ON FUNCTION describe_signers TO PUBLIC;
 
+CREATE OR REPLACE FUNCTION revision_of(revision integer, digest text) RETURNS text LANGUAGE sql IMMUTABLE
+    RETURN CASE WHEN revision = 0 THEN split_part(digest, '-', 1) ELSE revision::text END;
+REVOKE ALL ON FUNCTION revision_of FROM PUBLIC;
+COMMENT ON FUNCTION revision_of IS
+    'Identifies the partner.toml of a version, by its number or else by the digest of its contents, which is the part '
+    'of the version''s digest before the hyphen.';
+GRANT EXECUTE ON FUNCTION revision_of TO PUBLIC;
+
 CREATE OR REPLACE FUNCTION may_take_effect(
-    own_host text, own_directory text, occasion text, destination uuid, own_revision integer, own_digest text
+    this_host text, host_directory text, occasion text, destination uuid, host_revision integer, host_digest text
 ) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     active public.destination_versions;
     -- This host's version, if it is stored.
-    known public.destination_versions;
-    own CONSTANT text := public.revision_of(own_revision, own_digest);
+    host_version public.destination_versions;
+    -- Identifies this host's partner.toml.
+    host_manifest CONSTANT text := public.revision_of(host_revision, host_digest);
     -- The revisions that this host's directory was last seen with.
-    seen text[];
+    seen_manifests text[];
 BEGIN
     SELECT * INTO active
     FROM public.destination_versions
     WHERE destination_id = destination AND in_force_since IS NOT NULL;
-    IF NOT FOUND OR active.digest = own_digest OR own_revision > nullif(active.revision, 0) THEN
+    -- There is nothing to decide if no version or this one is active. If both have a revision number, a higher one
+    -- wins.
+    IF NOT FOUND OR active.digest = host_digest OR host_revision > nullif(active.revision, 0) THEN
         RETURN true;
     END IF;
-    SELECT * INTO known FROM public.destination_versions WHERE destination_id = destination AND digest = own_digest;
+    SELECT * INTO host_version FROM public.destination_versions
+    WHERE destination_id = destination AND digest = host_digest;
     -- If an edit added protection, only another edit can bring back an earlier version without it. This does not apply
     -- if the change came with replaced hosts, because there, starting hosts with the earlier files is how one rolls
     -- back.
-    IF occasion <> 'edit' AND active.was_edited AND known.chosen_at < active.chosen_at
-       AND NOT public.protection_of(known.description) @> public.protection_of(active.description)
+    IF occasion <> 'edit' AND active.was_edited AND host_version.chosen_at < active.chosen_at
+       AND NOT public.protection_of(host_version.description) @> public.protection_of(active.description)
        AND NOT EXISTS (
            SELECT FROM public.served_versions
-           WHERE destination_id = destination AND directory = own_directory AND digest = active.digest
+           WHERE destination_id = destination AND directory = host_directory AND digest = active.digest
        )
     THEN
         RETURN false;
     END IF;
     -- Unless both versions have a revision number, only the order in which they were seen tells which partner.toml is
     -- newer.
-    IF 0 IN (own_revision, active.revision) AND own <> public.revision_of(active.revision, active.digest) THEN
-        seen := ARRAY(
+    IF 0 IN (host_revision, active.revision)
+       AND host_manifest <> public.revision_of(active.revision, active.digest)
+    THEN
+        seen_manifests := ARRAY(
             SELECT public.revision_of(revision, digest)
             FROM public.served_versions JOIN public.destination_versions USING (destination_id, digest)
-            WHERE destination_id = destination AND directory = own_directory
-              AND (occasion <> 'edit' OR host_id = own_host)
+            WHERE destination_id = destination AND directory = host_directory
+              AND (occasion <> 'edit' OR host_id = this_host)
         );
         -- An edit takes effect at once if it changed partner.toml. Editing destinations.toml alone does not make the
         -- partner.toml beside it newer.
-        IF occasion = 'edit' AND own <> ALL (seen) THEN
+        IF occasion = 'edit' AND host_manifest <> ALL (seen_manifests) THEN
             RETURN true;
         END IF;
         -- A superseded revision becomes active again only from a directory that had the active revision, which shows
         -- that somebody reverted it there.
-        IF public.revision_of(active.revision, active.digest) <> ALL (seen) AND EXISTS (
+        IF public.revision_of(active.revision, active.digest) <> ALL (seen_manifests) AND EXISTS (
             SELECT FROM public.destination_versions
-            WHERE destination_id = destination AND chosen_at IS NOT NULL AND public.revision_of(revision, digest) = own
+            WHERE destination_id = destination AND chosen_at IS NOT NULL
+              AND public.revision_of(revision, digest) = host_manifest
         ) THEN
             RETURN false;
         END IF;
-    ELSIF own_revision = active.revision
+    -- The two versions have the same revision, but differ in other ways, such as in destinations.toml. The one that a
+    -- person has edited last wins.
+    ELSIF host_revision = active.revision
        AND (
            occasion = 'edit'
            OR active.chosen_at < (
                SELECT chosen_at
                FROM public.destination_versions
-               WHERE destination_id = destination AND digest = own_digest AND was_edited
+               WHERE destination_id = destination AND digest = host_digest AND was_edited
            )
        )
     THEN
@@ -16789,17 +18165,17 @@ BEGIN
        AND EXISTS (
            SELECT FROM public.destination_versions
            WHERE destination_id = destination
-             AND digest = own_digest
+             AND digest = host_digest
              AND NOT EXISTS (SELECT FROM jsonb_object_keys(description) AS key WHERE key LIKE 'queries.%.row_key')
        )
     THEN
         RETURN false;
     END IF;
-    -- A version that was never active and adds protection does not wait for the other hosts. It may be a change that
-    -- was lost in a restore.
-    IF known.chosen_at IS NULL AND own_revision NOT BETWEEN 1 AND active.revision - 1
-       AND public.protection_of(known.description) @> public.protection_of(active.description)
-       AND public.protection_of(known.description) <> public.protection_of(active.description)
+    -- A version that was never active and adds protection does not wait for the other hosts, unless it has a lower
+    -- revision number. It may be a change that was lost in a restore.
+    IF host_version.chosen_at IS NULL AND host_revision NOT BETWEEN 1 AND active.revision - 1
+       AND public.protection_of(host_version.description) @> public.protection_of(active.description)
+       AND public.protection_of(host_version.description) <> public.protection_of(active.description)
     THEN
         RETURN true;
     END IF;
@@ -16808,10 +18184,10 @@ BEGIN
         LEFT JOIN public.hosts AS process ON process.id = other.host_id
         WHERE other.destination_id = destination
           AND other.digest = active.digest
-          AND other.host_id <> own_host
+          AND other.host_id <> this_host
           AND CASE occasion
               -- A process that read the same directory was killed, or is about to see the same edit.
-              WHEN 'start' THEN public.is_still_served(other) AND other.directory <> own_directory
+              WHEN 'start' THEN public.is_still_served(other) AND other.directory <> host_directory
               WHEN 'edit' THEN public.is_still_served(other)
               -- A host that has just stopped may be restarting, so it still counts. After a database outage, so does a
               -- host that has not stopped, because it has had no time to report.
@@ -16828,13 +18204,13 @@ COMMENT ON FUNCTION may_take_effect IS
     'a check soon after connecting to the database, when other hosts may not have reported yet).';
 GRANT EXECUTE ON FUNCTION may_take_effect TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION activate_version(own_host text, own_directory text, occasion text, version jsonb,
+CREATE OR REPLACE FUNCTION activate_version(this_host text, host_directory text, occasion text, version jsonb,
                                      OUT changes text, OUT removed text[])
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     presented CONSTANT destination_versions := jsonb_populate_record(NULL::destination_versions, version);
     signers CONSTANT text := describe_signers(version);
-    own destination_versions := add_version(version);
+    stored destination_versions := add_version(version);
     former destination_versions;
     -- True if the files changed while this host ran, or since the last process read its directory.
     is_edit boolean := occasion = 'edit'
@@ -16842,7 +18218,7 @@ DECLARE
             occasion = 'start'
             AND EXISTS (
                 SELECT FROM served_versions
-                WHERE destination_id = own.destination_id AND directory = own_directory AND digest <> own.digest
+                WHERE destination_id = stored.destination_id AND directory = host_directory AND digest <> stored.digest
             )
         );
     -- This identifies the schedules that the current transaction has removed or restored. It is not used as a time.
@@ -16853,78 +18229,86 @@ BEGIN
     -- a version that never became active could otherwise lock out the others.
     UPDATE destination_versions
     SET signed_by = presented.signed_by, signed_at = presented.signed_at, signed_list = presented.signed_list
-    WHERE destination_id = own.destination_id AND digest = own.digest
+    WHERE destination_id = stored.destination_id AND digest = stored.digest
       AND presented.signed_at >= coalesce(signed_at, '-infinity');
-    IF own.in_force_since IS NOT NULL THEN
-        PERFORM sync_receiver(own, own);
-        IF presented.signed_by <> coalesce(own.signed_by, '{}') THEN
-            PERFORM audit_version(own_host, own.destination_id, 'destination.change', 'the same settings, ' || signers);
+    IF stored.in_force_since IS NOT NULL THEN
+        -- The version is already active, so only its receiver and signers can be new.
+        PERFORM sync_receiver(stored, stored);
+        IF presented.signed_by <> coalesce(stored.signed_by, '{}') THEN
+            PERFORM audit_version(
+                this_host, stored.destination_id, 'destination.change', 'the same settings, ' || signers
+            );
         END IF;
         RETURN;
     END IF;
     UPDATE destination_versions SET in_force_since = NULL
-    WHERE destination_id = own.destination_id AND in_force_since IS NOT NULL RETURNING * INTO former;
+    WHERE destination_id = stored.destination_id AND in_force_since IS NOT NULL RETURNING * INTO former;
     -- A bundle that had no revision number for a while may reuse an earlier number for different contents, so the
     -- stored details of the version are replaced.
-    IF own.revision > 0
-       AND EXISTS (SELECT FROM destination_versions WHERE destination_id = own.destination_id AND revision = 0)
+    IF stored.revision > 0
+       AND EXISTS (SELECT FROM destination_versions WHERE destination_id = stored.destination_id AND revision = 0)
     THEN
         UPDATE destination_versions
         SET (query_digest, parameters, description, required_parameters, typed_parameters, receiver) = (
             SELECT query_digest, parameters, description, required_parameters, typed_parameters, receiver
             FROM jsonb_populate_record(NULL::destination_versions, version)
         )
-        WHERE destination_id = own.destination_id AND digest = own.digest RETURNING * INTO own;
+        WHERE destination_id = stored.destination_id AND digest = stored.digest RETURNING * INTO stored;
     END IF;
     -- An older version that is active only because other hosts are down keeps its `chosen_at`. It thus still counts as
     -- older, and their version becomes active again when they come back.
     UPDATE destination_versions
     SET in_force_since = clock_timestamp(), was_edited = was_edited OR is_edit,
         chosen_at = CASE WHEN chosen_at IS NULL OR is_edit THEN clock_timestamp() ELSE chosen_at END
-    WHERE destination_id = own.destination_id AND digest = own.digest;
+    WHERE destination_id = stored.destination_id AND digest = stored.digest;
     -- An unsigned copy of a version must not show the signers of an earlier, signed copy. `signed_at` is kept, so that
     -- older signed copies are still refused.
     UPDATE destination_versions SET signed_by = NULL
-    WHERE destination_id = own.destination_id AND digest = own.digest AND signers IS NULL AND signed_by IS NOT NULL;
-    PERFORM sync_receiver(own, former);
+    WHERE destination_id = stored.destination_id AND digest = stored.digest
+      AND signers IS NULL AND signed_by IS NOT NULL;
+    PERFORM sync_receiver(stored, former);
 
     -- `destinations` keeps the rules of the highest revision, so its trigger `follow_rules` does not see the schedules
     -- of a lower one.
-    PERFORM sync_schedules(own.destination_id, version -> 'schedules');
+    PERFORM sync_schedules(stored.destination_id, version -> 'schedules');
     -- A schedule that a newer version had removed must not run again merely because that version's hosts are down.
     -- Other schedules may have exported its rows since. Setting `known_system` to 0 makes it wait for a person, as
     -- after a restore. `returned_at` is when the schedule came back from `removed_schedules`.
     UPDATE schedules
     SET known_system = 0
-    WHERE destination_id = own.destination_id
+    WHERE destination_id = stored.destination_id
       AND returned_at = this_transaction
       AND (
-          SELECT chosen_at FROM destination_versions WHERE destination_id = own.destination_id AND digest = own.digest
+          SELECT chosen_at FROM destination_versions
+          WHERE destination_id = stored.destination_id AND digest = stored.digest
       ) < former.chosen_at;
     removed := ARRAY(SELECT name FROM removed_schedules
-                     WHERE destination_id = own.destination_id AND removed_at = this_transaction ORDER BY name);
+                     WHERE destination_id = stored.destination_id AND removed_at = this_transaction ORDER BY name);
 
-    -- Jobs and open periods from before the upgrade that added `query_digest` have none. They belong to the revision
-    -- that the database had at that upgrade.
-    IF own.revision = (SELECT revision FROM destinations WHERE id = own.destination_id) THEN
+    -- `query_digest` identifies the queries with which a period's file must be built. Jobs and open periods from before
+    -- the upgrade that added it have none. They belong to the revision that the database had at that upgrade.
+    IF stored.revision = (SELECT revision FROM destinations WHERE id = stored.destination_id) THEN
         UPDATE scheduled_jobs
-        SET query_digest = own.query_digest
-        WHERE destination_id = own.destination_id
+        SET query_digest = stored.query_digest
+        WHERE destination_id = stored.destination_id
           AND query_digest IS NULL
-          AND coalesce(revision_at_upgrade = own.revision, true);
+          AND coalesce(revision_at_upgrade = stored.revision, true);
         UPDATE open_periods
-        SET query_digest = own.query_digest
-        WHERE destination_id = own.destination_id AND query_digest IS NULL;
+        SET query_digest = stored.query_digest
+        WHERE destination_id = stored.destination_id AND query_digest IS NULL;
     END IF;
 
+    -- The audit entry for a first version lists its settings, but of partner.toml only the revision.
     IF former.digest IS NULL THEN
-        PERFORM audit_version(own_host, own.destination_id, 'destination.register', describe_changes('{}', (
-            SELECT jsonb_object_agg(key, value) FROM jsonb_each(own.description)
+        PERFORM audit_version(this_host, stored.destination_id, 'destination.register', describe_changes('{}', (
+            SELECT jsonb_object_agg(key, value) FROM jsonb_each(stored.description)
             WHERE key NOT LIKE 'partner.toml.%' OR key = 'partner.toml.revision'
         )) || coalesce('; ' || signers, ''));
     ELSE
-        changes := coalesce(describe_changes(former.description, own.description), 'the files were rearranged');
-        PERFORM audit_version(own_host, own.destination_id, 'destination.change', concat_ws('; ', changes, signers));
+        changes := coalesce(describe_changes(former.description, stored.description), 'the files were rearranged');
+        PERFORM audit_version(
+            this_host, stored.destination_id, 'destination.change', concat_ws('; ', changes, signers)
+        );
     END IF;
 END $$;
 REVOKE ALL ON FUNCTION activate_version FROM PUBLIC;
@@ -16934,39 +18318,39 @@ COMMENT ON FUNCTION activate_version IS
     'active.';
 GRANT EXECUTE ON FUNCTION activate_version TO waybill_worker;
 
-CREATE OR REPLACE FUNCTION record_served_version(own_host text, own_directory text, version jsonb) RETURNS boolean
+CREATE OR REPLACE FUNCTION record_served_version(this_host text, host_directory text, version jsonb) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own destination_versions;
+    stored destination_versions;
 BEGIN
     -- A host without a worker cannot register a destination, and may see it first.
     IF NOT EXISTS (SELECT FROM destinations WHERE id = (version ->> 'destination_id')::uuid) THEN
         RETURN false;
     END IF;
-    own := add_version(version);
+    stored := add_version(version);
     INSERT INTO served_versions AS served (destination_id, host_id, digest, directory)
-    VALUES (own.destination_id, own_host, own.digest, own_directory)
+    VALUES (stored.destination_id, this_host, stored.digest, host_directory)
     ON CONFLICT (destination_id, host_id) DO UPDATE
     SET digest = excluded.digest, directory = excluded.directory, recorded_at = excluded.recorded_at
     WHERE served.digest <> excluded.digest;
     -- A worker delivers with its own version even if that is not the active one, so the difference goes into the audit
     -- log.
-    IF FOUND AND own.in_force_since IS NULL AND session_user = 'waybill_worker' THEN
+    IF FOUND AND stored.in_force_since IS NULL AND session_user = 'waybill_worker' THEN
         PERFORM audit_version(
-            own_host, own.destination_id, 'destination.serve_other_version',
-            concat_ws('; ', describe_changes(description, own.description), describe_signers(version))
+            this_host, stored.destination_id, 'destination.serve_other_version',
+            concat_ws('; ', describe_changes(description, stored.description), describe_signers(version))
         )
-        FROM destination_versions WHERE destination_id = own.destination_id AND in_force_since IS NOT NULL;
+        FROM destination_versions WHERE destination_id = stored.destination_id AND in_force_since IS NOT NULL;
     END IF;
     DELETE FROM served_versions
     WHERE (destination_id, host_id) IN (
         SELECT destination_id, host_id
         FROM served_versions AS ended
-        WHERE destination_id = own.destination_id
-          AND host_id <> own_host
+        WHERE destination_id = stored.destination_id
+          AND host_id <> this_host
           AND NOT is_still_served(ended)
           AND (
-              directory = own_directory
+              directory = host_directory
               OR coalesce((SELECT seen_at FROM hosts WHERE id = host_id), recorded_at)
                   < clock_timestamp() - interval '1 day'
           )
@@ -16979,6 +18363,23 @@ COMMENT ON FUNCTION record_served_version IS
     'Records which version a host serves. It also removes the rows of hosts that have ended, if they read the same '
     'directory or were last seen over a day ago. Returns false if the destination is not registered.';
 GRANT EXECUTE ON FUNCTION record_served_version TO waybill_recovery, waybill_worker;
+
+CREATE OR REPLACE FUNCTION withdraw_served_versions(this_host text, of_destinations uuid[], reason text) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    destination uuid;
+BEGIN
+    FOR destination IN
+        DELETE FROM served_versions
+        WHERE host_id = this_host AND destination_id = ANY (of_destinations)
+        RETURNING destination_id
+    LOOP
+        PERFORM audit_version(this_host, destination, 'destination.withdraw', reason);
+    END LOOP;
+END $$;
+REVOKE ALL ON FUNCTION withdraw_served_versions FROM PUBLIC;
+COMMENT ON FUNCTION withdraw_served_versions IS 'Records that a running host no longer serves these destinations.';
+GRANT EXECUTE ON FUNCTION withdraw_served_versions TO waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE FUNCTION sync_rules() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -16996,8 +18397,8 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION sync_rules FROM PUBLIC;
 COMMENT ON FUNCTION sync_rules IS
-    'Applies a change of a destination''s rules: creates its serial number counter, updates its schedules, and wakes '
-    'the next job if in_order was turned off.';
+    'Applies a change of a destination''s rules, the settings that are stored in the database: creates its serial '
+    'number counter, updates its schedules, and wakes the next job if in_order was turned off.';
 
 CREATE OR REPLACE FUNCTION announce_state(job export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -17007,6 +18408,7 @@ BEGIN
              ELSE 'job.ended' END,
         job.tenant_id, job.destination_id, job.id,
         jsonb_strip_nulls(jsonb_build_object(
+            -- `member_of` is the job's set, `piece_of` its run, and `resends` the job whose file it sends again.
             'status', job.status, 'failure_reason', job.failure_reason, 'delivery_key', job.delivery_key,
             'member_of', job.member_of, 'piece_of', job.piece_of, 'resends', job.resends,
             -- This is the id of the automatic retry that will replace the failed job, or may still do so.
@@ -17016,35 +18418,38 @@ REVOKE ALL ON FUNCTION announce_state FROM PUBLIC;
 COMMENT ON FUNCTION announce_state IS 'Writes the event for a job''s present status.';
 
 CREATE OR REPLACE FUNCTION announce_contradiction(
-    job uuid, why text, is_refusal boolean, is_news boolean DEFAULT true, judged_status text DEFAULT NULL
+    of_job uuid, why text, is_refusal boolean, may_repeat boolean DEFAULT true, checked_status text DEFAULT NULL
 )
 RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    PERFORM announce('job.contradicted', tenant_id, destination_id, id, about)
+    PERFORM announce('job.contradicted', tenant_id, destination_id, id, event_detail)
     FROM export_jobs,
          jsonb_build_object(
              'status', status, 'delivery_key', delivery_key, 'why', why, 'is_refusal', is_refusal
-         ) AS about
-    WHERE id = job
+         ) AS event_detail
+    WHERE id = of_job
       -- A person may have corrected the outcome while the partner's server was being checked. A refusal that
-      -- contradicts Completed would then be recorded against Failed, and would leave the rows unconfirmed with no way
-      -- to settle them.
-      AND status = coalesce(judged_status, status)
-      AND NOT was_misread(job, about)
+      -- contradicts Completed would then be recorded against Failed, and would leave the rows in doubt with no way to
+      -- settle them.
+      AND status = coalesce(checked_status, status)
+      AND NOT was_misread(of_job, event_detail)
       AND (
-          is_news
+          may_repeat
           OR NOT EXISTS (
-              SELECT FROM events WHERE job_id = job AND type = 'job.contradicted' AND detail @> (about - 'delivery_key')
+              SELECT FROM events
+              WHERE job_id = of_job AND type = 'job.contradicted' AND detail @> (event_detail - 'delivery_key')
           )
       );
     RETURN FOUND;
 END $$;
 REVOKE ALL ON FUNCTION announce_contradiction FROM PUBLIC;
 COMMENT ON FUNCTION announce_contradiction IS
-    'Writes the event job.contradicted, and returns whether it did. `is_refusal` says that the evidence is a refusal '
-    'by the partner. Nothing is written if a second reading of the answer has taken that refusal back, if the job''s '
-    'status differs from `judged_status`, or if `is_news` is false and the same contradiction was announced before.';
+    'Writes the event job.contradicted, and returns whether it did. `why` is the message for people, and `is_refusal` '
+    'says that the evidence is a refusal by the partner. `checked_status` is the job''s status with which the caller '
+    'compared the evidence. Nothing is written if the status has changed since, if a changed reader has read the '
+    'answer again and found no such refusal, or if `may_repeat` is false and the same contradiction was announced '
+    'before.';
 GRANT EXECUTE ON FUNCTION announce_contradiction TO waybill_reconciler;
 
 CREATE OR REPLACE FUNCTION state_of_file(facts jsonb) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT AS $$
@@ -17068,11 +18473,15 @@ BEGIN
         END
         WHEN is_given_up THEN 'dismissed'
         WHEN progress = 'delivered' THEN 'delivered'
+        -- An empty retry does not make up for a file that had rows.
         WHEN facts @> '{"replaces_file_with_rows": true}' THEN 'rejected'
         WHEN progress = 'empty' THEN 'nothing_to_send'
+        -- Each missing piece of a run was given up or has a problem of its own, so the run itself needs no attention.
         WHEN facts @> '{"is_run": true}'
             AND ending NOT IN ('canceled', 'refused_by_approver')
             AND (ending = 'pieces_missing' OR NOT is_owed) THEN 'dismissed'
+        -- A set of which the partner may have a part never counts as canceled. Nor does a file that an approver has
+        -- refused, because an approver decides about the file, and not about whether the delivery is still needed.
         WHEN NOT set_has_begun
             AND (
                 facts @> '{"is_superseded": true}'
@@ -17090,22 +18499,23 @@ GRANT EXECUTE ON FUNCTION state_of_file TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION state_of_delivery(facts jsonb) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE
-    of_file text := public.state_of_file(facts);
-    of_rows text := coalesce(facts ->> 'rows', 'none_owed');
+    file_state text := public.state_of_file(facts);
+    rows_state text := coalesce(facts ->> 'rows', 'none_owed');
 BEGIN
     RETURN CASE
-        WHEN of_file IN ('failed', 'rejected') THEN CASE
-            WHEN of_rows = 'made_up_for' THEN 'rows_settled'
-            WHEN of_file = 'failed' AND facts @> '{"run_sends_rows": true}' THEN 'rows_to_follow'
-            ELSE of_file
+        WHEN file_state IN ('failed', 'rejected') THEN CASE
+            WHEN rows_state = 'made_up_for' THEN 'rows_settled'
+            WHEN file_state = 'failed' AND facts @> '{"run_sends_rows": true}' THEN 'rows_to_follow'
+            ELSE file_state
         END
-        WHEN of_file NOT IN ('delivered', 'nothing_to_send', 'canceled', 'dismissed')
-            AND facts ->> 'objection' IS DISTINCT FROM 'to_released_file' THEN of_file
-        WHEN of_rows = 'need_person' THEN 'rows_owed'
-        WHEN of_rows = 'owed' THEN 'rows_to_follow'
-        WHEN of_file = 'contradicted' THEN 'rows_settled'
-        WHEN of_file IN ('canceled', 'dismissed') AND facts @> '{"pieces_owe_rows": true}' THEN 'rows_to_follow'
-        ELSE of_file
+        -- Owed rows decide the state only once the file itself needs nothing more.
+        WHEN file_state NOT IN ('delivered', 'nothing_to_send', 'canceled', 'dismissed')
+            AND facts ->> 'objection' IS DISTINCT FROM 'to_released_file' THEN file_state
+        WHEN rows_state = 'need_person' THEN 'rows_owed'
+        WHEN rows_state = 'owed' THEN 'rows_to_follow'
+        WHEN file_state = 'contradicted' THEN 'rows_settled'
+        WHEN file_state IN ('canceled', 'dismissed') AND facts @> '{"pieces_owe_rows": true}' THEN 'rows_to_follow'
+        ELSE file_state
     END;
 END $$;
 REVOKE ALL ON FUNCTION state_of_delivery FROM PUBLIC;
@@ -17121,10 +18531,10 @@ REVOKE ALL ON FUNCTION state_needs_person FROM PUBLIC;
 COMMENT ON FUNCTION state_needs_person IS 'True if a delivery in this state needs attention.';
 GRANT EXECUTE ON FUNCTION state_needs_person TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION delivery_state(tenant uuid, key text, OUT state text, OUT job uuid, OUT is_late boolean)
+CREATE OR REPLACE FUNCTION delivery_state(tenant uuid, of_key text, OUT state text, OUT job uuid, OUT is_late boolean)
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    facts jsonb := delivery_facts(tenant, key);
+    facts jsonb := delivery_facts(tenant, of_key);
 BEGIN
     state := state_of_delivery(facts);
     job := facts ->> 'job';
@@ -17133,12 +18543,12 @@ END $$;
 REVOKE ALL ON FUNCTION delivery_state FROM PUBLIC;
 COMMENT ON FUNCTION delivery_state IS
     'Returns the state of a delivery as a whole, and the job that this state is about. The console, the doctor, the '
-    'metrics and the notifications all take their answer from here. `is_late` means that the delivery is still owed '
-    'and has missed its deadline.';
+    'metrics and the notifications all use this function. `is_late` means that the delivery is still owed and has '
+    'missed its deadline.';
 GRANT EXECUTE ON FUNCTION delivery_state TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION is_owed(key deliveries) RETURNS boolean
+CREATE OR REPLACE FUNCTION is_owed(delivery deliveries) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN (
@@ -17155,7 +18565,7 @@ BEGIN
         FROM export_jobs AS job
         LEFT JOIN cancellation_requests AS request
             ON request.tenant_id = job.tenant_id AND request.job_id = job.id AND request.is_refusal IS NOT TRUE
-        WHERE job.tenant_id = key.tenant_id AND job.delivery_key = key.delivery_key
+        WHERE job.tenant_id = delivery.tenant_id AND job.delivery_key = delivery.delivery_key
     );
 END $$;
 REVOKE ALL ON FUNCTION is_owed FROM PUBLIC;
@@ -17165,22 +18575,24 @@ COMMENT ON FUNCTION is_owed IS
 GRANT EXECUTE ON FUNCTION is_owed TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION disputed_job(tenant uuid, key text, keys text[]) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION contradicted_job(tenant uuid, of_key text, keys text[]) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 DECLARE
     is_set boolean := cardinality(keys) > 1;
-    disputed uuid;
+    contradicted uuid;
 BEGIN
     SELECT one.id
-    INTO disputed
+    INTO contradicted
     FROM jobs_with_keys(tenant, keys) AS one
     JOIN events ON events.job_id = one.id
     WHERE events.type = 'job.contradicted'
+      -- A contradiction ends when a person corrects the job's status, or when the answer is read again by a changed
+      -- reader and turns out to be no refusal (`was_misread`).
       AND events.detail ->> 'status' = one.status
       AND NOT was_misread(one.id, events.detail)
       AND NOT EXISTS (
           SELECT FROM problems AS dismissed
           WHERE dismissed.tenant_id = tenant
-            AND dismissed.delivery_key = key
+            AND dismissed.delivery_key = of_key
             AND dismissed.closed_as = 'dismissed'
             AND dismissed.state = 'contradicted'
             AND dismissed.raised_at >= events.recorded_at
@@ -17190,71 +18602,74 @@ BEGIN
     ORDER BY is_set AND is_wholly_sent_again(one.id), events.id DESC LIMIT 1;
     IF FOUND
        AND is_set
-       AND is_wholly_sent_again(disputed)
+       AND is_wholly_sent_again(contradicted)
        AND EXISTS (SELECT FROM jobs_with_keys(tenant, keys) WHERE has_open_refusals(id))
     THEN
         RETURN NULL;
     END IF;
-    RETURN disputed;
+    RETURN contradicted;
 END $$;
-REVOKE ALL ON FUNCTION disputed_job FROM PUBLIC;
-COMMENT ON FUNCTION disputed_job IS
+REVOKE ALL ON FUNCTION contradicted_job FROM PUBLIC;
+COMMENT ON FUNCTION contradicted_job IS
     'Returns the job of a delivery whose recorded outcome is contradicted by evidence that no person has dismissed, or '
     'null. `keys` has the delivery''s key and those of the members of its set.';
 
 CREATE OR REPLACE FUNCTION leading_job(delivery deliveries, is_set boolean) RETURNS export_jobs LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    own export_jobs;
-    missing export_jobs;
+    main_job export_jobs;
+    first_missing export_jobs;
 BEGIN
-    SELECT * INTO own FROM export_jobs WHERE tenant_id = delivery.tenant_id AND delivery_key = delivery.delivery_key
+    SELECT * INTO main_job FROM export_jobs
+    WHERE tenant_id = delivery.tenant_id AND delivery_key = delivery.delivery_key
     ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1;
     -- `delivery_forgotten` marks a job that a person closed as delivered after a restore.
-    IF is_set AND own.status NOT IN ('Canceled', 'Stopped') AND NOT own.delivery_forgotten THEN
-        missing := (
+    IF is_set AND main_job.status NOT IN ('Canceled', 'Stopped') AND NOT main_job.delivery_forgotten THEN
+        first_missing := (
             SELECT file.job
             FROM jobs_of_set(delivery.original_job_id) AS file
             WHERE (file.job).status <> 'Completed'
             -- As in FileSet::missing, an unknown outcome comes before the failure of an earlier file.
             ORDER BY (file.job).status <> 'OutcomeUnknown', place LIMIT 1
         );
-        IF missing.status IN ('Delivering', 'Failed', 'OutcomeUnknown')
+        -- The file represents the set if it is being sent, has failed or is in doubt. While the set's own job is queued
+        -- or complete, it also does so if it is running or has been retried.
+        IF first_missing.status IN ('Delivering', 'Failed', 'OutcomeUnknown')
            OR (
-               own.status IN ('Queued', 'Completed')
-               AND (missing.status = 'Running' OR missing.replaces_job_id IS NOT NULL)
+               main_job.status IN ('Queued', 'Completed')
+               AND (first_missing.status = 'Running' OR first_missing.replaces_job_id IS NOT NULL)
            )
         THEN
-            RETURN missing;
+            RETURN first_missing;
         END IF;
     END IF;
-    RETURN own;
+    RETURN main_job;
 END $$;
 REVOKE ALL ON FUNCTION leading_job FROM PUBLIC;
 COMMENT ON FUNCTION leading_job IS
     'Returns the job that shows how far a delivery has come: a completed one, or else one with an unknown outcome, or '
-    'else the newest. For a set it is the job of the first file that has not arrived, unless the set has ended without '
-    'that file having failed.';
+    'else the newest. For a set that was not canceled, it is the job of the first file that has not arrived, if that '
+    'file is under way, has failed or has an unknown outcome.';
 
-CREATE OR REPLACE FUNCTION progress_facts(delivery deliveries, own export_jobs, latest problems) RETURNS jsonb
+CREATE OR REPLACE FUNCTION progress_facts(delivery deliveries, lead_job export_jobs, last_problem problems) RETURNS jsonb
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    IF own.status = 'Completed' THEN
+    IF lead_job.status = 'Completed' THEN
         RETURN '{"progress": "delivered"}';
-    ELSIF own.status = 'OutcomeUnknown' THEN
+    ELSIF lead_job.status = 'OutcomeUnknown' THEN
         RETURN '{"progress": "unknown"}';
-    ELSIF own.status IN ('Queued', 'Running', 'Delivering') THEN
+    ELSIF lead_job.status IN ('Queued', 'Running', 'Delivering') THEN
         RETURN jsonb_build_object(
             'progress', 'under_way',
-            'is_queued', own.status = 'Queued',
+            'is_queued', lead_job.status = 'Queued',
             -- `standing_order_id` is set if an automatic retry has created the replacement.
-            'is_manual_retry', own.replaces_job_id IS NOT NULL AND own.standing_order_id IS NULL
-                AND latest.id IS NOT NULL AND latest.closed_at IS NULL
+            'is_manual_retry', lead_job.replaces_job_id IS NOT NULL AND lead_job.standing_order_id IS NULL
+                AND last_problem.id IS NOT NULL AND last_problem.closed_at IS NULL
         );
-    ELSIF own.rejection ->> 'code' = 'nothing_to_send' THEN
+    ELSIF lead_job.rejection ->> 'code' = 'nothing_to_send' THEN
         RETURN jsonb_build_object(
             'progress', 'empty',
-            'replaces_file_with_rows', latest.id IS NOT NULL
-                AND latest.closed_as IS DISTINCT FROM 'nothing_to_send'
+            'replaces_file_with_rows', last_problem.id IS NOT NULL
+                AND last_problem.closed_as IS DISTINCT FROM 'nothing_to_send'
                 AND EXISTS (
                     SELECT FROM export_jobs AS one
                     LEFT JOIN kept_files AS kept ON kept.job_id = one.id
@@ -17267,18 +18682,20 @@ BEGIN
     RETURN jsonb_build_object(
         'progress', 'unsent',
         'ending', CASE
-            WHEN own.status = 'Rejected' AND own.rejection ->> 'code' = 'pieces_incomplete' THEN 'pieces_missing'
-            WHEN own.status = 'Rejected' THEN 'rejected'
-            WHEN is_refused(own) THEN 'refused_by_approver'
-            WHEN own.status IN ('Canceled', 'Stopped') THEN 'canceled'
-            WHEN pending_automatic_retry(own) IS NOT NULL THEN 'awaits_automatic_retry'
+            WHEN lead_job.status = 'Rejected' AND lead_job.rejection ->> 'code' = 'pieces_incomplete'
+                THEN 'pieces_missing'
+            WHEN lead_job.status = 'Rejected' THEN 'rejected'
+            WHEN is_refused(lead_job) THEN 'refused_by_approver'
+            WHEN lead_job.status IN ('Canceled', 'Stopped') THEN 'canceled'
+            WHEN pending_automatic_retry(lead_job) IS NOT NULL THEN 'awaits_automatic_retry'
             ELSE 'failed'
         END,
         'is_run', delivery.last_piece IS NOT NULL,
         'is_owed', is_owed(delivery),
         'set_has_begun', set_has_begun(delivery.original_job_id),
-        'is_superseded', own.resends IS NOT NULL
-            AND own.publish_intended_at IS NULL
+        -- The job is a resend that never reached the publish fence, and a later resend has delivered the same file.
+        'is_superseded', lead_job.resends IS NOT NULL
+            AND lead_job.publish_intended_at IS NULL
             AND EXISTS (
                 SELECT FROM export_jobs AS later,
                        LATERAL (SELECT one FROM export_jobs AS one WHERE id = delivery.original_job_id) AS original
@@ -17290,50 +18707,50 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION progress_facts FROM PUBLIC;
 COMMENT ON FUNCTION progress_facts IS
-    'Returns the facts about how far a delivery has come. `own` is its leading job, and `latest` is its latest '
-    'problem, if it has one.';
+    'Returns the facts about how far a delivery has come. `lead_job` is its leading job, and `last_problem` is its '
+    'latest problem, if it has one.';
 
-CREATE OR REPLACE FUNCTION file_facts(tenant uuid, key text) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION file_facts(tenant uuid, of_key text) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 DECLARE
     delivery deliveries;
-    latest problems;
+    last_problem problems;
     keys text[];
-    own export_jobs;
-    disputed uuid;
-    refused uuid;
+    lead_job export_jobs;
+    contradicted uuid;
+    partly_refused uuid;
     is_given_up boolean;
     is_abandoned_set boolean := false;
 BEGIN
-    SELECT * INTO delivery FROM deliveries WHERE tenant_id = tenant AND delivery_key = key;
-    SELECT * INTO latest FROM problems WHERE tenant_id = tenant AND delivery_key = key AND NOT is_about_rows
+    SELECT * INTO delivery FROM deliveries WHERE tenant_id = tenant AND delivery_key = of_key;
+    SELECT * INTO last_problem FROM problems WHERE tenant_id = tenant AND delivery_key = of_key AND NOT is_about_rows
     ORDER BY closed_at DESC NULLS FIRST LIMIT 1;
-    keys := key || ARRAY(SELECT delivery_key FROM members_of(delivery.original_job_id));
-    disputed := disputed_job(tenant, key, keys);
-    own := leading_job(delivery, cardinality(keys) > 1);
+    keys := of_key || ARRAY(SELECT delivery_key FROM members_of(delivery.original_job_id));
+    contradicted := contradicted_job(tenant, of_key, keys);
+    lead_job := leading_job(delivery, cardinality(keys) > 1);
     -- A refused file whose rows are all being sent again needs no attention. It must not hide another file at which its
     -- set is stuck.
-    IF disputed <> own.id AND cardinality(keys) > 1 AND own.status IN ('OutcomeUnknown', 'Failed') THEN
-        IF is_wholly_sent_again(disputed)
-           AND (own.status = 'OutcomeUnknown' OR set_given_up_by(delivery.original_job_id) IS NULL)
+    IF contradicted <> lead_job.id AND cardinality(keys) > 1 AND lead_job.status IN ('OutcomeUnknown', 'Failed') THEN
+        IF is_wholly_sent_again(contradicted)
+           AND (lead_job.status = 'OutcomeUnknown' OR set_given_up_by(delivery.original_job_id) IS NULL)
         THEN
-            disputed := NULL;
+            contradicted := NULL;
         END IF;
     END IF;
     -- Only the latest problem needs to be read. If anything goes wrong with the file after a dismissal, that opens a
     -- new problem.
     is_given_up := coalesce(
-        latest.closed_as = 'dismissed' AND latest.job_id = own.id
-            AND (own.status <> 'Completed' OR latest.state = 'contradicted'),
+        last_problem.closed_as = 'dismissed' AND last_problem.job_id = lead_job.id
+            AND (lead_job.status <> 'Completed' OR last_problem.state = 'contradicted'),
         false
     );
     -- Giving up an incomplete set decides nothing about the rows that the partner refused in its delivered files, so
     -- those refusals must still be reported.
-    IF cardinality(keys) > 1 AND own.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped') THEN
+    IF cardinality(keys) > 1 AND lead_job.status IN ('Failed', 'Rejected', 'Canceled', 'Stopped') THEN
         is_abandoned_set := EXISTS (
             SELECT FROM problems AS ended
             WHERE ended.tenant_id = tenant
-              AND ended.delivery_key = key
-              AND ended.job_id = own.id
+              AND ended.delivery_key = of_key
+              AND ended.job_id = lead_job.id
               AND ended.closed_as = 'dismissed'
               AND ended.state IN ('failed', 'rejected')
         )
@@ -17343,9 +18760,11 @@ BEGIN
             WHERE answered.result = 'partly_accepted'
         );
     END IF;
-    IF disputed IS NULL AND (own.status = 'Completed' OR is_abandoned_set) THEN
+    -- Finds the file whose rows the partner has refused most recently, among those that still need a decision. `OFFSET
+    -- 0` makes the planner look up each job's answer by index, before it calls the function.
+    IF contradicted IS NULL AND (lead_job.status = 'Completed' OR is_abandoned_set) THEN
         SELECT one.id
-        INTO refused
+        INTO partly_refused
         FROM jobs_with_keys(tenant, keys) AS one,
              LATERAL (
                  SELECT job_id, raised_at FROM job_answers WHERE job_id = one.id AND result = 'partly_accepted' OFFSET 0
@@ -17353,9 +18772,12 @@ BEGIN
         WHERE has_open_refusals(answered.job_id)
         ORDER BY answered.raised_at DESC LIMIT 1;
     END IF;
-    RETURN progress_facts(delivery, own, latest) || jsonb_build_object(
-        'job', coalesce(disputed, refused, own.id),
-        'objection', CASE WHEN disputed IS NOT NULL THEN 'to_outcome' WHEN refused IS NOT NULL THEN 'to_rows' END,
+    RETURN progress_facts(delivery, lead_job, last_problem) || jsonb_build_object(
+        'job', coalesce(contradicted, partly_refused, lead_job.id),
+        'objection', CASE
+            WHEN contradicted IS NOT NULL THEN 'to_outcome'
+            WHEN partly_refused IS NOT NULL THEN 'to_rows'
+        END,
         'is_given_up', is_given_up OR is_abandoned_set,
         'is_late', coalesce(delivery.deadline_missed, false)
     );
@@ -17371,6 +18793,7 @@ DECLARE
     owes boolean := false;
 BEGIN
     FOR batch IN SELECT * FROM batches_of_delivery(tenant, of_key) LOOP
+        -- `rows_dropped` counts rows that the builder received, but did not report as written.
         IF NOT has_failed AND (batch.rows_dropped > 0 OR EXISTS (SELECT FROM rows_owed_by(batch) WHERE needs_person))
         THEN
             RETURN 'need_person';
@@ -17379,6 +18802,7 @@ BEGIN
     END LOOP;
     IF owes THEN
         RETURN 'owed';
+    -- `batch.id` is null if the loop found no batch, so the ledger knows nothing about this delivery.
     ELSIF NOT has_failed OR batch.id IS NULL THEN
         RETURN 'none_owed';
     END IF;
@@ -17387,6 +18811,8 @@ BEGIN
     -- that a job's rows did not arrive, and `job_blocking_order` is the job at the head of the delivery order.
     RETURN CASE
         WHEN (
+            -- The ledger must know all rows of the file, and the file must not be an empty one. A build that broke off
+            -- (`built_at` is null) may have had rows.
             SELECT bool_and(is_accounted_for(one)) AND bool_or(rows_taken > 0 OR built_at IS NULL)
             FROM batches_of_delivery(tenant, of_key) AS one
         )
@@ -17406,32 +18832,32 @@ COMMENT ON FUNCTION row_facts IS
     'in another file or was written off. Otherwise it returns none_owed. `has_failed` says that the file failed or was '
     'rejected.';
 
-CREATE OR REPLACE FUNCTION delivery_facts(tenant uuid, key text) RETURNS jsonb
+CREATE OR REPLACE FUNCTION delivery_facts(tenant uuid, of_key text) RETURNS jsonb
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    facts jsonb := file_facts(tenant, key);
-    shown uuid := facts ->> 'job';
-    of_file text := state_of_file(facts);
+    facts jsonb := file_facts(tenant, of_key);
+    subject_job uuid := facts ->> 'job';
+    file_state text := state_of_file(facts);
 BEGIN
     -- The rows are costly to read, so each fact is read only where it can change the state.
-    IF of_file = 'contradicted' THEN
-        IF NOT is_wholly_sent_again(shown) THEN
+    IF file_state = 'contradicted' THEN
+        IF NOT is_wholly_sent_again(subject_job) THEN
             RETURN facts;
         END IF;
         -- A person has had all rows of the file sent again, so the state depends on those rows.
         facts := facts || '{"objection": "to_released_file"}';
-    ELSIF of_file NOT IN ('failed', 'rejected', 'delivered', 'nothing_to_send', 'canceled', 'dismissed') THEN
+    ELSIF file_state NOT IN ('failed', 'rejected', 'delivered', 'nothing_to_send', 'canceled', 'dismissed') THEN
         RETURN facts;
     END IF;
-    facts := facts || jsonb_build_object('rows', row_facts(tenant, key, of_file IN ('failed', 'rejected')));
-    IF of_file = 'failed' THEN
-        RETURN facts || jsonb_build_object('run_sends_rows', coalesce(is_retried_by_its_run(shown), false));
-    ELSIF of_file IN ('dismissed', 'canceled') THEN
+    facts := facts || jsonb_build_object('rows', row_facts(tenant, of_key, file_state IN ('failed', 'rejected')));
+    IF file_state = 'failed' THEN
+        RETURN facts || jsonb_build_object('run_sends_rows', coalesce(is_retried_by_its_run(subject_job), false));
+    ELSIF file_state IN ('dismissed', 'canceled') THEN
         RETURN facts || jsonb_build_object(
             'pieces_owe_rows', EXISTS (
                 SELECT FROM deliveries
                 WHERE tenant_id = tenant
-                  AND delivery_key = key
+                  AND delivery_key = of_key
                   AND CASE WHEN last_piece IS NOT NULL THEN pieces_owe_rows(original_job_id) END
             )
         );
@@ -17439,18 +18865,19 @@ BEGIN
     RETURN facts;
 END $$;
 REVOKE ALL ON FUNCTION delivery_facts FROM PUBLIC;
-COMMENT ON FUNCTION delivery_facts IS 'Returns all facts from which the state of a delivery is derived.';
+COMMENT ON FUNCTION delivery_facts IS
+    'Returns all facts from which the state of a delivery is derived. `job` is the job that the state is about.';
 GRANT EXECUTE ON FUNCTION delivery_facts TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION contradicted_failures(tenant uuid, key text) RETURNS uuid[]
+CREATE OR REPLACE FUNCTION contradicted_failures(tenant uuid, of_key text) RETURNS uuid[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN ARRAY(
         SELECT id
         FROM export_jobs AS job
         WHERE tenant_id = tenant
-          AND delivery_key = key
+          AND delivery_key = of_key
           AND status = 'Failed'
           AND (
               SELECT true FROM events
@@ -17466,23 +18893,29 @@ COMMENT ON FUNCTION contradicted_failures IS
 GRANT EXECUTE ON FUNCTION contradicted_failures TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION later_delivery_like(own export_jobs) RETURNS text
+CREATE OR REPLACE FUNCTION later_delivery_like(this_job export_jobs) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    original export_jobs := (SELECT one FROM export_jobs AS one WHERE id = coalesce(own.replaces_job_id, own.id));
+    original export_jobs := (
+        SELECT one FROM export_jobs AS one WHERE id = coalesce(this_job.replaces_job_id, this_job.id)
+    );
 BEGIN
     RETURN (
         SELECT delivery_key
         FROM (
             SELECT *
             FROM export_jobs
-            WHERE destination_id = own.destination_id AND created_at > original.created_at
+            WHERE destination_id = this_job.destination_id AND created_at > original.created_at
             ORDER BY created_at LIMIT 1000
         ) AS later
         WHERE status = 'Completed'
           AND scope = original.scope
-          AND delivery_key <> own.delivery_key
-          AND num_nonnulls(occurrence, member_of, piece_of, resends, own.member_of, own.piece_of, own.resends) = 0
+          AND delivery_key <> this_job.delivery_key
+          -- The later job must not come from a schedule (`occurrence`) or send an uploaded file (`upload_id`), and
+          -- neither job may be a member, a piece or a resend. For those, equal parameters do not suggest equal data.
+          AND num_nonnulls(
+              occurrence, member_of, piece_of, resends, this_job.member_of, this_job.piece_of, this_job.resends
+          ) = 0
           AND (
               SELECT upload_id IS NULL FROM deliveries
               WHERE tenant_id = later.tenant_id AND delivery_key = later.delivery_key
@@ -17508,6 +18941,7 @@ DECLARE
 BEGIN
     WITH updated AS (
         INSERT INTO row_sums AS stored (batch_id, chunk, currency, decimals, rows, amount)
+        -- Shifting by 10 bits divides the position by 1,024.
         SELECT batch_id, position >> 10, currency, scale(amount), direction * count(*), direction * sum(amount)
         FROM changed_amounts
         GROUP BY 1, 2, 3, 4
@@ -17516,6 +18950,7 @@ BEGIN
         RETURNING ctid, rows
     )
     SELECT array_agg(ctid) INTO emptied FROM updated WHERE rows = 0;
+    -- A subtotal without rows is deleted. That needs a second statement, because one cannot change a row twice.
     IF emptied IS NOT NULL THEN
         DELETE FROM row_sums WHERE ctid = ANY (emptied);
     END IF;
@@ -17553,7 +18988,7 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION review_rows_after_contradiction FROM PUBLIC;
 COMMENT ON FUNCTION review_rows_after_contradiction IS
-    'Reviews the rows of the delivery that a job.contradicted event is about.';
+    'Recomputes which rows count as sent, for the delivery that a job.contradicted event is about.';
 
 REVOKE EXECUTE ON FUNCTION guard_delivery() FROM PUBLIC;
 CREATE OR REPLACE FUNCTION guard_delivery() RETURNS trigger
@@ -17587,27 +19022,37 @@ DECLARE
     is_in_attempt boolean := NEW.status IN ('Running', 'Delivering');
 BEGIN
     IF has_new_status THEN
+        -- The next job of its set or run may be able to start.
         IF NOT is_in_attempt THEN
             PERFORM advance_set(OLD, NEW);
         END IF;
         PERFORM announce_state(NEW);
-        -- Recording that a file has arrived does not take back the partner's refusal of it.
+        -- Recording that a file has arrived does not take back the partner's refusal of it, so that refusal contradicts
+        -- the new status. The last argument says that the evidence is a refusal.
         IF NEW.status = 'Completed' AND OLD.status IN ('OutcomeUnknown', 'Failed') THEN
             PERFORM announce_contradiction(job_id, 'The partner refused this file.', true)
             FROM job_answers WHERE job_id = NEW.id AND result = 'refused';
         END IF;
     END IF;
+    -- A kept file is outdated if the edit changed the job's scope or destination. A purge, which erases the job's data,
+    -- does not count as such an edit.
     IF is_edited AND NEW.purged_at IS NULL THEN
         PERFORM discard_kept_file(OLD, NEW);
     END IF;
+    -- Jobs that need the same file name queue for it. A job leaves that queue when it ends, or when an edit may have
+    -- changed its name.
     IF is_edited OR (has_new_status AND NOT is_in_attempt AND NEW.status <> 'Queued') THEN
         PERFORM end_name_wait(NEW);
     END IF;
+    -- A job takes its position in the delivery order when it is claimed. When it ends or moves to another destination,
+    -- the next job may get its turn.
     IF (has_new_status AND NEW.status NOT IN ('Queued', 'Delivering')) OR NEW.destination_id <> OLD.destination_id THEN
-        PERFORM keep_order(OLD, NEW);
+        PERFORM maintain_order(OLD, NEW);
     END IF;
     IF OLD.status = 'Running' AND NEW.status = 'Delivering' THEN
         PERFORM index_identifiers_at_cutoff(NEW);
+    -- A recorded outcome has changed, or this replacement has found the original's file at the partner
+    -- ('OriginalDelivered'). Either can change which rows count as sent.
     ELSIF has_new_status
        AND (OLD.status IN ('Completed', 'Failed', 'OutcomeUnknown') OR NEW.failure_reason = 'OriginalDelivered')
     THEN
@@ -17618,29 +19063,30 @@ END $$;
 REVOKE ALL ON FUNCTION after_job_change FROM PUBLIC;
 COMMENT ON FUNCTION after_job_change IS
     'Reacts to a job''s new status or to an edit. It announces the status, wakes the jobs that wait for this one, '
-    'discards an outdated kept file, indexes the identifiers that answers can quote, and reviews the rows after a '
+    'discards an outdated kept file, indexes the identifiers that answers can quote, and updates the ledger after a '
     'correction.';
 
 REVOKE EXECUTE ON FUNCTION open_problem() FROM PUBLIC;
 CREATE OR REPLACE FUNCTION open_problem() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    own export_jobs := (SELECT one FROM export_jobs AS one WHERE id = NEW.job_id);
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = NEW.job_id);
 BEGIN
     -- A cancellation is not a problem, unless it is an approver's refusal of the file, which leaves the delivery owed.
-    IF NEW.type = 'job.ended' AND NEW.detail ->> 'status' = 'Canceled' AND NOT is_refused(own) THEN
+    IF NEW.type = 'job.ended' AND NEW.detail ->> 'status' = 'Canceled' AND NOT is_refused(this_job) THEN
         RETURN NULL;
     END IF;
-    -- A delivery that was dismissed or has arrived gets no new problem merely because its deadline passes, or because
-    -- the remaining files of its set are rejected.
-    IF (NEW.type = 'job.deadline_missed' OR own.rejection ->> 'code' = 'set_incomplete')
-       AND state_of_file(file_facts(NEW.tenant_id, owed_key(own))) IN ('dismissed', 'delivered') THEN
+    -- A delivery that was given up ('dismissed') or has arrived gets no new problem merely because its deadline passes,
+    -- or because the remaining files of its set are rejected ('set_incomplete').
+    IF (NEW.type = 'job.deadline_missed' OR this_job.rejection ->> 'code' = 'set_incomplete')
+       AND state_of_file(file_facts(NEW.tenant_id, main_delivery_key(this_job))) IN ('dismissed', 'delivered') THEN
         RETURN NULL;
     END IF;
-    -- If a problem is already open, the update locks it and sets `raised_at`. That keeps `close_problems` from closing
-    -- it because of the state that the delivery had before this event.
+    -- If a problem is already open, the update locks it and sets `raised_at`, the time when something last went wrong.
+    -- That keeps `close_problems` from closing it because of the state that the delivery had before this event.
+    -- Clearing `is_about_rows` says that the problem concerns the file, and not only its owed rows.
     INSERT INTO problems (tenant_id, destination_id, delivery_key)
-    VALUES (NEW.tenant_id, NEW.destination_id, owed_key(own))
+    VALUES (NEW.tenant_id, NEW.destination_id, main_delivery_key(this_job))
     ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE
     SET raised_at = excluded.raised_at, is_about_rows = false;
     RETURN NULL;
@@ -17673,8 +19119,9 @@ BEGIN
 END $$;
 REVOKE ALL ON FUNCTION was_read_differently FROM PUBLIC;
 COMMENT ON FUNCTION was_read_differently IS
-    'True if the answers in a job''s history may come from a reading that has been replaced. Always false if the '
-    'contract has acknowledgments, because those entries of the history may then be acknowledgments instead.';
+    'True if a second reading has changed what an answer says about a job. The job''s history may then show results '
+    'from the first reading, which callers should ignore. Always false if the contract has acknowledgments. The '
+    'history records those in the same way as answers, and they must not be ignored.';
 GRANT EXECUTE ON FUNCTION was_read_differently TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -17691,17 +19138,17 @@ COMMENT ON FUNCTION was_misread IS
 GRANT EXECUTE ON FUNCTION was_misread TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION labeled_file(job export_jobs) RETURNS bigint LANGUAGE sql IMMUTABLE
+CREATE OR REPLACE FUNCTION file_hash_prefix(job export_jobs) RETURNS bigint LANGUAGE sql IMMUTABLE
     RETURN ('x' || encode(substr((job).expected_file_sha256, 1, 8), 'hex'))::bit(64)::bigint;
-REVOKE ALL ON FUNCTION labeled_file FROM PUBLIC;
-COMMENT ON FUNCTION labeled_file IS
+REVOKE ALL ON FUNCTION file_hash_prefix FROM PUBLIC;
+COMMENT ON FUNCTION file_hash_prefix IS
     'Returns the value of `row_labels.file` for a job that has passed cutoff 2: the first eight bytes of its file''s '
     'SHA-256.';
 
 CREATE OR REPLACE FUNCTION has_unlabeled_rows(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 DECLARE
-    own_file bigint := labeled_file(job);
+    file_hash bigint := file_hash_prefix(job);
 BEGIN
     -- `row_batches.held` has the positions of the batch's rows that have arrived or still may.
     RETURN EXISTS (
@@ -17710,7 +19157,7 @@ BEGIN
                LATERAL (
                    SELECT count(DISTINCT position)
                    FROM row_labels
-                   WHERE batch_id = in_file.batch_id AND file = own_file AND position <@ sent.places
+                   WHERE batch_id = in_file.batch_id AND file = file_hash AND position <@ sent.places
                ) AS labeled
         WHERE labeled.count > 0
           AND labeled.count < (
@@ -17736,6 +19183,8 @@ BEGIN
     ) THEN
         RETURN NULL;
     END IF;
+    -- Compare the setting `row_numbers`, which says how the file's rows are numbered, in two versions of the
+    -- destination: the one with which the file was built, and the active one (`in_force_since` is set).
     SELECT (array_agg(setting ORDER BY chosen_at DESC) FILTER (WHERE chosen_at <= built))[1] AS of_file,
            min(setting) FILTER (WHERE in_force_since IS NOT NULL) AS in_force
     INTO numbering
@@ -17777,6 +19226,7 @@ GRANT EXECUTE ON FUNCTION parts_of_job TO PUBLIC;
 CREATE OR REPLACE FUNCTION was_accepted_by_hand(job uuid) RETURNS boolean LANGUAGE sql STABLE
 BEGIN ATOMIC
     SELECT EXISTS (
+        -- `grouped_by` is 'person' for the part of a statement that a person has recorded.
         SELECT FROM public.answer_parts WHERE job_id = job AND grouped_by = 'person' AND file_result = 'accepted'
     );
 END;
@@ -17796,18 +19246,20 @@ COMMENT ON FUNCTION findings_about IS
 GRANT EXECUTE ON FUNCTION findings_about TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION verdict_of_row(
-    of_job uuid, digest uuid, OUT result text, OUT code text, OUT reason text, OUT is_disputed boolean
+    of_job uuid, key_digest uuid, OUT result text, OUT code text, OUT reason text, OUT is_disputed boolean
 )
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     of_file job_answers := (SELECT one FROM job_answers AS one WHERE job_id = of_job);
-    named record;
+    of_row record;
 BEGIN
+    -- Take the most severe finding about the row. Among acceptances, prefer one that gives a reason, and then the
+    -- latest.
     SELECT reported.result, reported.code, reported.reason,
            min(its_answer.listed_at) FILTER (WHERE reported.result = 'refused') OVER () AS refused_at,
            max(its_answer.listed_at) FILTER (WHERE reported.result = 'accepted') OVER () AS accepted_at
-    INTO named
-    FROM findings_about(digest) AS reported,
+    INTO of_row
+    FROM findings_about(key_digest) AS reported,
          LATERAL (SELECT job_id, answer_id FROM answer_parts WHERE id = reported.part_id OFFSET 0) AS part,
          LATERAL (SELECT outcome, listed_at FROM answers WHERE id = part.answer_id OFFSET 0) AS its_answer
     WHERE NOT reported.is_group AND part.job_id = of_job AND its_answer.outcome = 'read'
@@ -17815,15 +19267,17 @@ BEGIN
              its_answer.listed_at DESC
     LIMIT 1;
     is_disputed := coalesce(
-        of_file.is_disputed OR (named.result = 'refused' AND named.accepted_at >= named.refused_at), false
+        of_file.is_disputed OR (of_row.result = 'refused' AND of_row.accepted_at >= of_row.refused_at), false
     );
-    IF named.result IS DISTINCT FROM 'refused' AND (of_file.result = 'refused' OR of_file.is_disputed) THEN
+    -- A disputed file is one that the partner has both refused as a whole and accepted, at least in part.
+    IF of_row.result IS DISTINCT FROM 'refused' AND (of_file.result = 'refused' OR of_file.is_disputed) THEN
         result := 'refused';
         SELECT (part).file_code, (part).file_reason INTO code, reason
         FROM parts_of_job(of_job) WHERE (part).file_result = 'refused' ORDER BY listed_at DESC LIMIT 1;
-    ELSIF named.result IN ('refused', 'accepted') OR (named.result = 'received' AND of_file.pending_rows > 0) THEN
-        SELECT named.result, named.code, named.reason INTO result, code, reason;
+    ELSIF of_row.result IN ('refused', 'accepted') OR (of_row.result = 'received' AND of_file.pending_rows > 0) THEN
+        SELECT of_row.result, of_row.code, of_row.reason INTO result, code, reason;
     ELSIF of_file.job_id IS NOT NULL THEN
+        -- `accepts_the_rest` says that the rows which no answer names count as accepted.
         result := CASE WHEN of_file.accepts_the_rest THEN 'accepted' ELSE 'received' END;
     END IF;
 END $$;
@@ -17840,10 +19294,10 @@ $$;
 REVOKE ALL ON FUNCTION parts_with_returns FROM PUBLIC;
 COMMENT ON FUNCTION parts_with_returns IS 'Returns the ids of the parts that report returned payments of a job.';
 
-CREATE OR REPLACE FUNCTION was_returned(digest uuid, batch bigint) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION was_returned(key_digest uuid, batch bigint) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN EXISTS (
-        SELECT FROM findings_about(digest) AS reported,
+        SELECT FROM findings_about(key_digest) AS reported,
                LATERAL (
                    SELECT job_id FROM answer_parts WHERE id = reported.part_id AND returned_at IS NOT NULL LIMIT 1
                ) AS part,
@@ -17856,34 +19310,37 @@ COMMENT ON FUNCTION was_returned IS
     'True if the bank has returned a row that was sent with this batch. Such a row does not become due again when its '
     'values change.';
 
-CREATE OR REPLACE FUNCTION refusals_written_off_at(of_job uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION refusals_written_off_until(of_job uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
+        -- A dismissal covers what had gone wrong when the problem was last raised, so that time is the limit.
         SELECT max(problem.raised_at)
         FROM export_jobs AS job,
              LATERAL (
-                 SELECT * FROM problems WHERE tenant_id = job.tenant_id AND delivery_key = owed_key(job) OFFSET 0
+                 SELECT * FROM problems
+                 WHERE tenant_id = job.tenant_id AND delivery_key = main_delivery_key(job) OFFSET 0
              ) AS problem
         WHERE job.id = of_job AND closed_as = 'dismissed' AND state = 'rows_refused'
     );
 END $$;
-REVOKE ALL ON FUNCTION refusals_written_off_at FROM PUBLIC;
-COMMENT ON FUNCTION refusals_written_off_at IS
+REVOKE ALL ON FUNCTION refusals_written_off_until FROM PUBLIC;
+COMMENT ON FUNCTION refusals_written_off_until IS
     'Returns the time up to which a person has written off a job''s refused rows, or null if there was no such '
     'write-off.';
 
 CREATE OR REPLACE FUNCTION refusals_are_written_off(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN EXISTS (
-        SELECT FROM job_answers AS answers
-        JOIN export_jobs AS job ON job.id = answers.job_id,
+        SELECT FROM job_answers AS verdict
+        JOIN export_jobs AS job ON job.id = verdict.job_id,
             LATERAL (
-                SELECT * FROM problems WHERE tenant_id = job.tenant_id AND delivery_key = owed_key(job) OFFSET 0
+                SELECT * FROM problems
+                WHERE tenant_id = job.tenant_id AND delivery_key = main_delivery_key(job) OFFSET 0
             ) AS problem
-        WHERE answers.job_id = of_job
+        WHERE verdict.job_id = of_job
           AND problem.closed_as = 'dismissed'
-          AND problem.raised_at >= answers.raised_at
-          AND CASE answers.result
+          AND problem.raised_at >= verdict.raised_at
+          AND CASE verdict.result
               WHEN 'partly_accepted' THEN problem.state = 'rows_refused'
               WHEN 'refused' THEN problem.state = 'contradicted' AND job.status = 'Completed' AND EXISTS (
                   SELECT FROM events
@@ -17902,14 +19359,17 @@ GRANT EXECUTE ON FUNCTION refusals_are_written_off TO waybill_api;
 
 CREATE OR REPLACE FUNCTION written_off_parts(of_job uuid) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    written_off_until timestamptz := refusals_written_off_at(of_job);
+    written_off_until timestamptz := refusals_written_off_until(of_job);
 BEGIN
     RETURN (
+        -- `refused_at` is since when a part refuses rows of its job. It is null for parts from before version 0.4.0.
         SELECT array_agg(id) FILTER (
             WHERE coalesce(refused_at, (SELECT read_at FROM answers WHERE id = answer_id)) <= written_off_until
         )
         FROM answer_parts
         WHERE written_off_until IS NOT NULL AND job_id = of_job AND refusals > 0
+        -- A second reading of an answer keeps its written-off refusals in parts whose `grouped_by` begins with 'written
+        -- off' (see replace_parts).
         HAVING bool_or(returned_at IS NOT NULL OR refused_at > written_off_until OR grouped_by LIKE 'written off %')
             OR EXISTS (SELECT FROM job_answers WHERE job_id = of_job AND result = 'refused')
             OR latest_contradiction(of_job) IS NOT NULL
@@ -17920,6 +19380,14 @@ COMMENT ON FUNCTION written_off_parts IS
     'Returns the parts of a job whose refusals a person has written off, so that a later decision leaves those rows '
     'alone. Null unless there may be something else to decide: a return, a later refusal, a second reading, a refusal '
     'of the whole file, or a contradiction.';
+
+CREATE OR REPLACE FUNCTION is_refused_in(parts bigint[], key_digest uuid) RETURNS boolean
+LANGUAGE plpgsql STABLE STRICT SET enable_seqscan = off AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM findings_about(key_digest) WHERE result = 'refused' AND part_id = ANY (parts));
+END $$;
+REVOKE ALL ON FUNCTION is_refused_in FROM PUBLIC;
+COMMENT ON FUNCTION is_refused_in IS 'True if one of these parts refuses a row.';
 
 CREATE OR REPLACE FUNCTION has_undecided_returns(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
@@ -17975,6 +19443,8 @@ BEGIN
     ) AS entry ON true
     WHERE verdict.result = 'refused'
       AND NOT verdict.is_group
+      -- Leave out written-off rows. An entry that is not current was written off singly if a 'skip' batch has taken its
+      -- place and nobody had marked it to be sent again.
       AND CASE
           WHEN entry.is_current IS FALSE
               THEN entry.released_by IS NOT NULL
@@ -18001,8 +19471,10 @@ BEGIN
           AND (
               verdict.is_disputed
               OR verdict.disputed_rows > 0
-              -- If the partner has refused rows without naming them, any row may be meant. The refusal then stays open
-              -- while any row of the file still counts as sent.
+              -- If the partner has refused rows without naming them, any row may be meant. That includes
+              -- `counts_disagree`: it counts fewer rows than the file had, or more refusals than it names. The refusal
+              -- then stays open while any row of the file still counts as sent, and always under send = "all" (not
+              -- filters_sent_rows).
               OR (
                   (verdict.refused_groups > 0 OR verdict.refused_rows = 0 OR verdict.counts_disagree)
                   AND (
@@ -18026,7 +19498,7 @@ GRANT EXECUTE ON FUNCTION has_open_refusals TO waybill_api, waybill_corrector, w
 
 CREATE OR REPLACE FUNCTION is_wholly_sent_again(of_job uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    disputed_at timestamptz := (
+    contradicted_at timestamptz := (
         SELECT max(recorded_at) FROM events WHERE job_id = of_job AND type = 'job.contradicted'
     );
 BEGIN
@@ -18039,7 +19511,11 @@ BEGIN
             NOT bool_or(is_current AND is_refused_in((SELECT written_off_parts(of_job)), entry.key) IS NOT TRUE)
                 AND coalesce(
                     bool_and(
-                        (SELECT counts_debts AND built_at > disputed_at FROM row_batches WHERE id = entry.released_by)
+                        (
+                            SELECT counts_debts AND built_at > contradicted_at
+                            FROM row_batches
+                            WHERE id = entry.released_by
+                        )
                     ),
                     bool_and(batch.send = 'changes')
                         AND (SELECT partner_has_refused(own) FROM export_jobs AS own WHERE id = of_job)
@@ -18053,6 +19529,8 @@ BEGIN
         WHERE job.id = of_job
           AND job.status = 'Completed'
           AND batch.id = in_file.batch_id
+          -- Under send = "all", every file has all rows, so none is marked to be sent again. Only under "changes" can a
+          -- row have a newer version.
           AND batch.send <> 'all'
           AND EXISTS (
               SELECT FROM rows_in_file_of(job) AS own
@@ -18068,10 +19546,11 @@ COMMENT ON FUNCTION is_wholly_sent_again IS
 
 CREATE OR REPLACE FUNCTION is_same_person(one text, other text) RETURNS boolean LANGUAGE sql STABLE
 RETURN (SELECT first.person = second.person AND coalesce(first.domain = second.domain, true)
-        FROM plain_name(one) AS first, plain_name(other) AS second);
+        FROM normalize_person_name(one) AS first, normalize_person_name(other) AS second);
 REVOKE ALL ON FUNCTION is_same_person FROM PUBLIC;
 COMMENT ON FUNCTION is_same_person IS
-    'True if two names are spellings of the same one, such as Ada.Byron and ada_byron@example.com.';
+    'True if two names are spellings of the same one, such as Ada.Byron and ada_byron@example.com. Mail domains are '
+    'compared only if both names have one.';
 GRANT EXECUTE ON FUNCTION is_same_person TO PUBLIC;
 
 COMMENT ON TRIGGER quote_earlier_jobs ON destinations IS NULL;
@@ -18116,10 +19595,13 @@ CREATE OR REPLACE FUNCTION may_have_lost_rules(destination uuid) RETURNS boolean
 LANGUAGE sql STABLE
 RETURN installation_in_recovery_mode()
     OR (
+        -- `in_force_since` marks the active version. A destination without one is new, and has no rules to lose.
         EXISTS (SELECT FROM destination_versions WHERE destination_id = destination AND in_force_since IS NOT NULL)
         AND EXISTS (
             SELECT FROM (SELECT * FROM accepted_losses WHERE job_id IS NULL ORDER BY id DESC LIMIT 1) AS accepted
             WHERE NOT (accepted.standing AND accepted.fences_intact)
+              -- No host has served the destination since that acceptance. As in `is_still_served`, a host counts as
+              -- running for 30 seconds after it was last seen.
               AND NOT EXISTS (
                   SELECT FROM served_versions AS served
                   LEFT JOIN hosts AS process ON process.id = served.host_id
@@ -18137,9 +19619,9 @@ RETURN installation_in_recovery_mode()
     );
 REVOKE ALL ON FUNCTION may_have_lost_rules FROM PUBLIC;
 COMMENT ON FUNCTION may_have_lost_rules IS
-    'True if a restore may have lost changes to a destination''s rules. That holds in recovery mode, and afterwards '
-    'until a host has served the destination again. A schedule or counter that appears during this time looks new, but '
-    'may already have been in use after the backup.';
+    'True if a restore may have lost changes to a destination''s rules, the settings that are stored in the database. '
+    'That holds in recovery mode, and afterwards until a host has served the destination again. A schedule or counter '
+    'that appears during this time looks new, but may already have been in use after the backup.';
 
 COMMENT ON TRIGGER hold_update ON export_jobs IS NULL;
 CREATE OR REPLACE TRIGGER hold_update BEFORE UPDATE OF status, version, stop_request_id, publish_intended_at ON export_jobs
@@ -18154,9 +19636,9 @@ COMMENT ON TRIGGER hold_update ON deliveries IS NULL;
 CREATE OR REPLACE TRIGGER hold_update BEFORE UPDATE OF deadline_missed ON deliveries FOR EACH ROW
     WHEN (NEW.deadline_missed) EXECUTE FUNCTION defer_deadline_in_recovery_mode();
 
-CREATE OR REPLACE FUNCTION active_entries_of_row(row_digest uuid) RETURNS SETOF row_entries LANGUAGE sql STABLE
+CREATE OR REPLACE FUNCTION active_entries_of_row(of_key uuid) RETURNS SETOF row_entries LANGUAGE sql STABLE
 BEGIN ATOMIC
-    SELECT * FROM entries_of_row(row_digest) AS entry
+    SELECT * FROM entries_of_row(of_key) AS entry
     WHERE released_by IS NULL AND entry.position <@ (SELECT held FROM row_batches WHERE id = entry.batch_id);
 END;
 REVOKE ALL ON FUNCTION active_entries_of_row FROM PUBLIC;
@@ -18165,9 +19647,10 @@ COMMENT ON FUNCTION active_entries_of_row IS
     'that a person has decided to send again.';
 GRANT EXECUTE ON FUNCTION active_entries_of_row TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION former_ledger(known row_records, source text) RETURNS integer LANGUAGE sql STABLE
+CREATE OR REPLACE FUNCTION former_ledger(this_ledger row_records, source text) RETURNS integer LANGUAGE sql STABLE
     RETURN (SELECT max(id) FROM row_records
-            WHERE destination_id = (known).destination_id AND former_query = (known).query AND row_key = (known).row_key
+            WHERE destination_id = (this_ledger).destination_id AND former_query = (this_ledger).query
+              AND row_key = (this_ledger).row_key
               AND receiver = active_receiver(destination_id) AND (source IS NULL OR source = ANY (sources)));
 REVOKE ALL ON FUNCTION former_ledger FROM PUBLIC;
 COMMENT ON FUNCTION former_ledger IS
@@ -18200,8 +19683,9 @@ WHERE enabled
           ) > clock_timestamp() - interval '30 days'
   END;
 COMMENT ON VIEW counters_running_out IS
-    'Counters that have few numbers left, overall or in the current period. most is the highest allowed number. A '
-    'counter that wraps around and has no `reset` is never listed.';
+    'Counters that have few numbers left. most is the highest allowed number. With `reset`, few means a tenth of the '
+    'range in the current period. Otherwise it means a tenth of the range but at most 100, or no more than the last 30 '
+    'days have used. A counter that wraps around and has no `reset` is never listed.';
 GRANT SELECT ON counters_running_out TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -18213,11 +19697,14 @@ EXECUTE FUNCTION sync_counter_reset();
 CREATE OR REPLACE VIEW waiting_for_people AS
 -- An export that is empty or unusually small waits for an approval.
 SELECT 'small_export'::text AS kind, job.destination_id, job.id AS job_id, job.delivery_key AS subject
+-- `small_exports` has a row for each such job. An edit of the job voids it, by raising the job's version. With `skip`,
+-- the job ends without a file instead of waiting.
 FROM small_exports AS small
 JOIN export_jobs AS job ON job.id = small.job_id AND job.version = small.version
 WHERE job.status = 'Queued' AND NOT small.skip AND small.approved_by IS NULL
 UNION ALL
--- The job at the head of the delivery order (`job_blocking_order`) has ended undelivered, and blocks the later ones.
+-- The destination delivers its files in order, and the job at the head of that order (`job_blocking_order`) has ended
+-- undelivered and blocks the later ones. `OFFSET 0` makes the planner look up that one job by its id.
 SELECT 'order_blocked', ordered.id, job.id, job.delivery_key
 FROM destinations AS ordered,
      job_blocking_order(ordered.id) AS holder,
@@ -18230,7 +19717,9 @@ SELECT 'serial_held', destination_id, NULL, 'serial numbers'
 FROM serial_numbers
 WHERE serial_needs_confirmation(destination_id)
 UNION ALL
--- A schedule has recorded a problem, or a person must confirm its last run after a restore.
+-- A schedule has an open period (`problem` is set), or a person must confirm its last run after a restore. A restore or
+-- failover shows in another cluster id or timeline than the schedule has stored. The CASE calls history_is_known only
+-- then.
 SELECT 'schedule_stuck', destination_id, NULL, name
 FROM schedules, database_history() AS here
 WHERE problem IS NOT NULL
@@ -18239,6 +19728,7 @@ WHERE problem IS NOT NULL
            THEN NOT history_is_known(NULL, known_system, known_timeline, true)
    END
 UNION ALL
+-- A kept file waits for an approval. A set is approved as a whole, so a member is listed only if it is a replacement.
 SELECT 'approval', job.destination_id, job.id, job.delivery_key
 FROM export_jobs AS job
 JOIN kept_files AS kept ON kept.job_id = job.id
@@ -18264,7 +19754,7 @@ BEGIN ATOMIC
                   job.publish_intended_at IS NOT NULL
                   OR NOT history_is_known(job.id, job.known_system, job.known_timeline, true)
               )
-              -- An attempt publishes at most once, so it is over if the partner has refused that publish.
+              -- An attempt publishes at most once, so it is over if the server has refused that request.
               AND NOT EXISTS (
                   SELECT FROM export_attempt_events AS event
                   WHERE event.job_id = job.id
@@ -18275,6 +19765,7 @@ BEGIN ATOMIC
               )
               -- It is also over if it sent the publish and the partner then refused the file. The same goes for an API
               -- that completed the request (200, 201 or 204), if a person has since settled that reply as a refusal.
+              -- The HTTP status is read from the text that describes the reply, such as "... got 200 OK".
               AND NOT EXISTS (
                   SELECT FROM export_attempt_events AS event
                   WHERE event.job_id = job.id
@@ -18285,6 +19776,8 @@ BEGIN ATOMIC
                         OR (job.status = 'Failed' AND event.detail ->> 'why' ~ ' got 20[014] ')
                     )
               )
+              -- And it is over if its temporary file was removed, because nothing is left to publish. Here "answer" is
+              -- the server's reply to the request to remove the file, and "acknowledged" means that it succeeded.
               AND NOT EXISTS (
                   SELECT FROM export_attempt_events AS event
                   WHERE event.job_id = job.id
@@ -18309,13 +19802,15 @@ COMMENT ON TRIGGER place ON looks IS NULL;
 CREATE OR REPLACE TRIGGER place BEFORE INSERT ON looks FOR EACH ROW EXECUTE FUNCTION set_destination_of_check();
 
 CREATE OR REPLACE VIEW awaited_confirmations AS
+-- `standing_orders` has the settings for automatic retries.
 SELECT 'standing_order_held'::text AS kind, id AS destination_id, NULL::uuid AS job_id,
        'automatic retry'::text AS subject
 FROM destinations
 WHERE id IN (SELECT destination_id FROM standing_orders) AND automatic_retry_in_recovery_mode(id)
 UNION ALL
--- A file that Waybill did not send occupies a reused name. `overtaken` means that a later job has been delivered under
--- that name since.
+-- The contract lets each file overwrite our previous one (`overwrites_last`), but a file that Waybill did not send
+-- occupies the name. `adopted_by` is a person who has allowed Waybill to replace it. `overtaken` means that a later job
+-- has been delivered under that name since.
 SELECT 'unknown_file', job.destination_id, job.id, file.name
 FROM destinations AS destination
 JOIN export_jobs AS job
@@ -18323,6 +19818,7 @@ JOIN export_jobs AS job
 CROSS JOIN LATERAL blocking_file(job) AS file
 WHERE destination.contract ->> 'overwrites_last' IS NOT NULL AND file.adopted_by IS NULL AND NOT file.overtaken
 UNION ALL
+-- The ledger may lack sent rows, because the database was restored or because of files that it does not know.
 SELECT 'rows_held', destination_id, NULL, why
 FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL) AS keyed,
      why_rows_wait(destination_id) AS why
@@ -18352,12 +19848,15 @@ WHEN (NEW.kind = 'notify' AND NEW.types <> '{}') EXECUTE FUNCTION announce_open_
 CREATE OR REPLACE VIEW active_snoozes AS
 SELECT check_name, subject, until, acknowledged_by, reason
 FROM acknowledged_findings AS snooze
--- The identity of a finding about a destination begins with that destination's id.
+-- The subject of a finding about a destination begins with that destination's id, which has 36 characters.
 LEFT JOIN destinations AS destination ON destination.id::text = left(subject, 36)
 WHERE until > statement_timestamp()
+  -- Each branch is true if the snooze has ended early.
   AND NOT CASE
+      -- The destination was fixed, and has come to need attention again.
       WHEN check_name = 'needs_attention' AND attention_since > acknowledged_at THEN true
-      -- These findings block jobs, so the snooze ends when another job becomes due and has to wait.
+      -- These findings block jobs, so the snooze ends when another job becomes due and has to wait. For
+      -- 'oldest_queued', which is about long waits, that job must have waited for an hour.
       WHEN check_name IN (
           'needs_attention', 'disabled_owes', 'retired_owes', 'order_blocked', 'serial_held', 'rows_held',
           'rows_question', 'unknown_file', 'name_taken', 'unserved', 'oldest_queued', 'swept_often', 'query_changed'
@@ -18379,8 +19878,10 @@ WHERE until > statement_timestamp()
             AND status = 'OutcomeUnknown'
             AND greatest(created_at, publish_intended_at) > acknowledged_at
       )
-      -- The snooze ends when a batch that is unsettled or has owed rows began after it, or when rows of such a batch
-      -- became owed again (`returned_at`).
+      -- These findings are about owed rows that no job takes, or that pile up. The snooze ends when a batch began after
+      -- it, or rows of a batch became owed again after it (`returned_at`). Only batches of a ledger in use count, and
+      -- only if they may have owed rows (`has_debts`), are not settled (`is_open`), or have a change that is not yet
+      -- applied to their rows (`held <> applied`).
       WHEN check_name IN ('rows_without_job', 'rows_backlog') THEN EXISTS (
           SELECT FROM row_records AS ledger
           JOIN row_batches AS batch ON record_id = ledger.id
@@ -18389,6 +19890,7 @@ WHERE until > statement_timestamp()
             AND (has_debts OR is_open OR held <> applied)
             AND greatest(batch.began_at, batch.returned_at) > acknowledged_at
       )
+      -- A balance has found another row that has changed in the source since it was sent.
       WHEN check_name = 'balance_failed' AND subject = destination.id || '/changed_rows'
           THEN coalesce(rows_changed_at(destination.id) > acknowledged_at, false)
       ELSE false
@@ -18399,10 +19901,13 @@ COMMENT ON VIEW active_snoozes IS
 GRANT SELECT ON active_snoozes TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
 
 CREATE OR REPLACE VIEW long_name_waits AS
-SELECT 'name_taken' AS kind, job.destination_id, job.id AS job_id, owed_key(job) AS subject, file ->> 'why' AS why
+SELECT 'name_taken' AS kind, job.destination_id, job.id AS job_id, main_delivery_key(job) AS subject,
+       file ->> 'why' AS why
 FROM name_waits AS wait
 JOIN export_jobs AS job ON job.id = wait.job_id
 JOIN destinations ON destinations.id = job.destination_id
+-- `file` describes the file that occupies the name, and is null if the job waits only for other jobs. A later attempt
+-- makes that observation void.
 WHERE job.status = 'Queued'
   AND enabled
   AND file IS NOT NULL
@@ -18466,7 +19971,8 @@ WHERE problem.closed_at IS NULL;
 COMMENT ON VIEW open_problems IS
     'The open problems, each with the present state of its delivery. One that does not need a person is about to be '
     'closed, or waits for an automatic retry or a later file. `is_announced` means that it was announced with this '
-    'state and job.';
+    'state and job. `is_late` means that the delivery has missed its deadline. `due_at` is set for an expected file, '
+    'and `raised_at` is when something last went wrong.';
 GRANT SELECT ON open_problems TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
@@ -18478,15 +19984,16 @@ BEGIN ATOMIC
     WHERE failed.destination_id = destination
       AND failed.status = 'Failed'
       AND is_unsent(failed)
-      AND (delivery_state(failed.tenant_id, owed_key(failed))).state NOT IN (
+      -- `main_delivery_key` is the key of the job's set if it is a member of one, and otherwise the job's own key.
+      AND (delivery_state(failed.tenant_id, main_delivery_key(failed))).state NOT IN (
           'dismissed', 'rows_settled', 'rows_to_follow', 'rows_owed'
       );
 END;
 REVOKE ALL ON FUNCTION unsent_deliveries FROM PUBLIC;
 COMMENT ON FUNCTION unsent_deliveries IS
     'Returns the deliveries of a destination whose latest job failed, of which no file can have arrived, and about '
-    'which the partner has said nothing. It leaves out those that were dismissed, and those for which only their rows '
-    'still matter.';
+    'which the partner has said nothing. It leaves out those that were given up, and those for which only their rows '
+    'still matter. `original` and `latest` are the ids of the first and the last job.';
 GRANT EXECUTE ON FUNCTION unsent_deliveries TO PUBLIC;
 
 COMMENT ON TRIGGER review_contradicted ON events IS NULL;
@@ -18509,6 +20016,7 @@ CREATE OR REPLACE FUNCTION row_verdicts(job uuid)
 RETURNS TABLE (row_digest uuid, is_group boolean, result text, is_disputed boolean, part_id bigint, number integer)
 LANGUAGE sql STABLE
 BEGIN ATOMIC
+    -- Take one finding for each row: its latest refusal, or else the latest that reports it as received.
     WITH not_accepted AS (
         SELECT DISTINCT ON (reported.row_digest) reported.row_digest, reported.is_group, reported.result,
                reported.part_id, reported.number, matched.listed_at,
@@ -18583,17 +20091,21 @@ SELECT 'unknown_outcomes', destination_id, id, delivery_key, NULL, NULL
 FROM export_jobs
 WHERE status = 'OutcomeUnknown'
 UNION ALL
+-- Someone must fix the destination, for example after a refused credential or an unknown host key.
 SELECT 'needs_attention', id, NULL, name, attention_why, NULL
 FROM destinations
 WHERE enabled AND attention_since IS NOT NULL
 UNION ALL
+-- The recovery after a restore has disabled the destination.
 SELECT 'needs_attention', id, NULL, name, why, NULL
 FROM destinations, LATERAL (SELECT disabled_by_recovery(id) WHERE NOT enabled) AS recovery (why)
 WHERE NOT enabled AND why IS NOT NULL
 UNION ALL
+-- A retired destination still has unfinished work, such as queued jobs or owed rows.
 SELECT 'retired_owes', destination_id, NULL, concern.subject, concern.why, NULL
 FROM retirements, retirement_concerns(destination_id) AS concern
 UNION ALL
+-- A schedule's times would give several runs the same file name.
 SELECT 'schedule_stuck', destination_id, NULL, name, repeated_clash, NULL
 FROM schedules
 WHERE repeated_clash IS NOT NULL
@@ -18601,6 +20113,9 @@ UNION ALL
 SELECT kind, destination_id, job_id, subject, why, NULL
 FROM long_name_waits
 UNION ALL
+-- An answer needs a person, is overdue, or cannot be fetched. `why` is the answer's error, or a code before a colon.
+-- 'unmatched_part' means that a part of the answer matches no job, and 'differences' that a changed reader reads the
+-- answer differently.
 SELECT kind, destination_id, job_id, subject,
        (
            SELECT CASE
@@ -18616,10 +20131,11 @@ SELECT kind, destination_id, job_id, subject,
        ),
        answer_id
 FROM answer_concerns
+-- At a retired destination, a failure to fetch answers matters only while some are still expected.
 WHERE kind <> 'answers_not_fetched' OR NOT is_retired(destination_id) OR (awaited_answers(destination_id)).files > 0
 UNION ALL
 -- A ledger has an open question, such as whether a new source has the same rows. `awaited_confirmations` lists the two
--- reasons that are left out here.
+-- reasons that are left out here: a restore, and earlier files whose rows the ledger may lack.
 SELECT 'rows_question', destination_id, NULL, 'ledger', NULL, NULL
 FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL AND send <> 'all') AS keyed,
      why_rows_wait(destination_id) AS why
@@ -18639,10 +20155,13 @@ WHERE retired_at IS NULL
       LIMIT 1
   )
 UNION ALL
+-- A check has shown that a query cannot run. `is_certain` is false if its database merely could not be reached.
 SELECT 'query_fails', destination_id, NULL, 'next_file', fault, NULL
 FROM query_errors()
 WHERE is_certain AND (SELECT enabled FROM destinations WHERE id = destination_id)
 UNION ALL
+-- The latest build noticed that the source lags behind, or that a LIMIT cuts the query short. Notes of the kind
+-- 'source_in_doubt' are only warnings.
 SELECT kind, destination_id, NULL, 'last_build', note, NULL
 FROM source_notes
 WHERE kind <> 'source_in_doubt' AND NOT is_retired(destination_id);
@@ -18652,37 +20171,82 @@ GRANT SELECT ON open_concerns TO waybill_api, waybill_corrector, waybill_reader,
 
 DROP VIEW answer_troubles,
     awaited_statements;
-DROP FUNCTION add_debts(row_batches,uuid[],bigint[],text,boolean),
+DROP FUNCTION abandon_skip_replaced(bigint),
+    add_debts(row_batches,uuid[],bigint[],text,boolean),
     add_earlier_quotes(uuid),
+    add_member_replaced(export_jobs,uuid,integer,uuid),
+    add_pieces_replaced(uuid,uuid,jsonb,interval),
     add_quotes(export_jobs),
+    add_wakeup_replaced(uuid,integer,timestamp with time zone),
+    advance_events_replaced(integer),
+    announce_contradiction_replaced(uuid,text,boolean),
+    announce_incident_replaced(text,incidents,jsonb),
+    announce_incidents_replaced(interval,interval),
+    announce_replaced(text,uuid,uuid,uuid,jsonb),
+    announce_wait_for_approval_replaced(uuid),
     answer_question(uuid,text,boolean,text,text),
     answers_about_forgotten_files(uuid),
+    approve_with_token_replaced(uuid,text,boolean,bytea,uuid),
+    audit_version_replaced(text,uuid,text,text),
+    authors_of_replaced(export_jobs),
+    awaits_query_approval_replaced(scheduled_jobs),
     awaits_standing_order(export_jobs),
+    balance_rows_replaced(bigint,boolean,uuid[],bigint[],numeric[],text[]),
+    batches_of_delivery_replaced(uuid,text),
+    begin_balance_replaced(integer,jsonb,interval),
     begin_record_anew(row_records,text),
+    begin_rows_replaced(uuid,jsonb,jsonb,uuid,uuid,text,text,interval),
     best_fits(answers,uuid[]),
     blame_other_session(uuid,uuid,text,double precision,double precision),
+    cancel_members_replaced(uuid,text,text),
+    cancel_part(export_jobs,text,text),
+    cancel_pieces_replaced(uuid,text,text),
     carriers_of(row_batches),
     carry_out_standing_orders(integer),
+    checksum_to_approve_replaced(export_jobs),
+    choose_current(uuid[]),
+    claim_answer_folder_replaced(uuid[],text[],uuid,interval),
     clear_of_purge(row_records),
     close_held_job(uuid,uuid),
+    compare_with_earlier_files_replaced(row_batches,uuid[]),
+    compare_with_last_replaced(uuid,integer),
+    complete_run_replaced(uuid),
     confirm_answered_records(),
     confirm_rows(uuid),
     corrected_queries(uuid),
+    create_occurrence_replaced(uuid,jsonb,text,timestamp with time zone,timestamp with time zone,uuid,text,text,jsonb,timestamp with time zone,timestamp with time zone),
+    create_period_job_replaced(uuid,uuid,text,timestamp with time zone,text,uuid,text,jsonb,timestamp with time zone,timestamp with time zone),
+    create_resend_replaced(uuid,uuid,text,text,text,boolean),
     debts_in(integer),
     debts_of_piece(row_batches),
+    decide_balanced_rows(integer,boolean,text,text),
+    decide_rows_of_replaced(uuid,text,boolean,text,text),
+    delivered_until_replaced(integer,bytea),
     delivery_quoted_by(uuid,text[],uuid[]),
+    delivery_state_replaced(uuid,text),
+    describe_kept_file_replaced(uuid),
+    describe_pieces_replaced(export_jobs),
     describe_record_of(uuid),
+    describe_rows_of_replaced(uuid),
+    dismiss_problem_replaced(uuid,uuid,text,text),
+    divide_batch_replaced(bigint,bigint[],integer[],integer),
     doubt_about(answers,answer_parts),
     doubt_ledger(integer),
     doubt_open_periods(),
+    earlier_delivery_replaced(export_jobs),
     end_hold_by_journals(text,text),
     end_login_turn(uuid,uuid,bytea,jsonb),
+    end_piece_replaced(export_jobs,text),
+    entries_of_row_replaced(uuid),
     erase_answer_words(),
+    exhausted_sessions_replaced(uuid,uuid),
     fate_of_rows(export_jobs),
     file_state(uuid,text),
     files_that_left(uuid,timestamp with time zone,timestamp with time zone),
     files_within(row_batches),
     finish_handover(uuid,text,text,boolean),
+    finish_reading_replaced(uuid,uuid,text,text,bytea,text,boolean),
+    finish_rows_replaced(bigint,integer,boolean),
     follow_contradiction(),
     follow_counting(),
     follow_debts(integer,uuid[]),
@@ -18701,44 +20265,92 @@ DROP FUNCTION add_debts(row_batches,uuid[],bigint[],text,boolean),
     forgotten_write_offs(uuid),
     former_record(row_records,text),
     give_back_serial(turns),
+    give_deadline_replaced(uuid,text,timestamp with time zone),
+    guard_rows_replaced(export_jobs),
     hand_in_answer(answers),
     hand_in_lines(uuid,text[]),
     has_come_back(uuid,bigint),
+    has_same_times(jsonb,jsonb),
+    has_sent_rows_replaced(integer),
     has_unreleased_returns(export_jobs),
     hold_deadline(),
     hold_job(),
+    hold_rows_of_replaced(uuid,boolean),
     hold_standing_order(),
     holder_of_row(uuid),
     holders_of_row(uuid),
+    insert_added_answer_replaced(answers,text),
     installation_is_held(),
     is_answered(destinations),
     is_left_to_its_run(uuid),
     is_made_up_for(row_batches),
     is_of_piece(row_batches),
     is_overtaken(export_jobs),
+    is_owed_replaced(deliveries),
+    is_queued_piece_replaced(uuid),
+    is_refused_in_replaced(bigint[],uuid),
     is_withheld(row_debts,bigint),
     job_is_held(export_jobs),
+    jobs_with_labels_replaced(uuid[]),
+    jobs_with_rows_replaced(uuid[],timestamp with time zone),
+    journal_entry_replaced(uuid,jsonb),
+    journal_row_parts_replaced(uuid),
+    journal_rows_replaced(uuid,bigint,integer),
+    journal_write_off_replaced(jsonb),
+    journals_since_replaced(timestamp with time zone),
     judge_deadlines(),
     judge_rows(integer,uuid[],bigint[]),
+    keep_files_replaced(uuid,uuid,jsonb,interval,boolean,text),
+    keep_order(export_jobs,export_jobs),
+    keep_reply_fields_replaced(uuid,uuid,jsonb),
     keeping_rules_of(export_jobs),
+    kept_file_conditions_replaced(export_jobs),
+    labeled_file(export_jobs),
     leave_out_run(uuid,text,timestamp with time zone,timestamp with time zone,timestamp with time zone,text,text),
+    line_of_run_replaced(uuid,bigint),
+    list_owed_rows_replaced(uuid,integer),
     may_have_forgotten_rules(uuid),
+    may_take_effect_replaced(text,text,text,uuid,integer,text),
+    message_type_replaced(text,jsonb),
+    name_is_busy_replaced(final_names),
     name_is_handed_on(final_names),
     name_rows(bigint,jsonb),
+    newer_delivery_replaced(export_jobs),
+    next_step_of_run_replaced(export_jobs,deliveries,bigint),
     note_bad_rows(bigint,jsonb,boolean),
+    note_content_replaced(uuid,uuid,bytea),
+    note_dropped_rows_replaced(bigint,integer),
+    note_query_check_replaced(uuid,text,text,boolean),
+    note_refusals_written_off_replaced(uuid,boolean,text,text),
+    note_silence_replaced(uuid,uuid,text),
+    note_write_off(bigint,int4multirange,text,text,boolean),
     notices_in_words(uuid),
+    number_events_replaced(integer),
+    obstacle_of_rows_replaced(bigint,int4multirange,boolean),
+    obstacle_to_pieces_replaced(uuid,uuid),
     open_rows(bigint,text,text,timestamp with time zone,boolean),
     owed_among(uuid[],boolean),
     owed_at(uuid),
+    owed_key(export_jobs),
+    owed_rows_of_replaced(export_jobs),
+    part_as_matched(uuid,text,uuid[],text,text),
     part_for(answers,text,text[],uuid[]),
+    part_for_own_job(answers,text),
     pass_over_old_answers(uuid,text[],bigint[],bigint[]),
+    pass_session_slot_replaced(uuid,uuid,uuid,double precision),
     paying_batches(integer),
+    payments_named_replaced(uuid,uuid[],uuid[],text[]),
+    pieces_owe_rows_replaced(uuid),
     place_look(),
     places_of_label(uuid),
+    plain_name(text),
+    plan_pieces_replaced(uuid,uuid,text[]),
     present_journal(uuid,text,text),
     present_witness(uuid,uuid,timestamp with time zone),
+    purge_rows_replaced(bigint,integer,boolean),
     put_version_in_force(text,text,text,jsonb),
     query_faults(),
+    question_about_source_replaced(row_records,text,text),
     quote_earlier_jobs(),
     quote_job(export_jobs),
     raise_debts(integer),
@@ -18748,13 +20360,23 @@ DROP FUNCTION add_debts(row_batches,uuid[],bigint[],text,boolean),
     readers_in_force(uuid),
     readers_of_source(uuid,text),
     receiver_in_force(uuid),
+    record_answer_replaced(answers,uuid,text,text,jsonb),
+    record_balance_replaced(uuid,text,text,boolean,bigint[],text,jsonb),
     record_changed_rows(uuid,boolean,bigint,boolean),
     record_returned_to(row_records),
+    record_served_version_replaced(text,text,jsonb),
     refusals_given_up_at(uuid),
+    refused_entries_replaced(uuid,boolean),
     refused_rows_on_record(uuid),
     release_refused_rows(uuid,uuid,text,text),
     release_rows(integer,uuid[],text,text),
+    release_turn_replaced(uuid,text),
+    remove_kept_files_replaced(uuid),
+    report_old_rows_replaced(bigint,uuid[],bigint[]),
     request_answer_looks(),
+    retire_incomplete_answer(uuid,uuid,text),
+    retire_uploads_replaced(interval,boolean),
+    retirement_concerns_replaced(),
     return_batch(export_jobs,jsonb),
     return_deliveries(),
     return_delivery(journal_lines),
@@ -18774,36 +20396,54 @@ DROP FUNCTION add_debts(row_batches,uuid[],bigint[],text,boolean),
     return_write_off(journal_lines),
     returning_parts(uuid),
     returning_rows(row_batches),
+    review_row_batch_replaced(bigint,boolean),
+    rows_at_stake_replaced(uuid,boolean,boolean),
     rows_carried_by(export_jobs),
+    rows_that_arrived_twice_replaced(export_jobs),
     same_question(uuid),
     same_refusal(uuid),
     see_debts(row_batches,uuid[],bigint[]),
     sees_all_of(row_batches,row_batches),
     serial_is_held(uuid),
+    set_environment_replaced(text),
     settle_answer(uuid),
     settle_record(integer),
     share_question(uuid,uuid),
     size_of_turn(uuid),
     span_of(row_batches),
+    spent_attempts(uuid,integer),
     standing_of_batch(row_batches),
     standing_of_piece(export_jobs),
     standing_order_is_held(uuid),
     standing_order_outlook(export_jobs),
     state_last_serial(uuid,bigint,uuid[],uuid[],date,boolean),
     state_with_rows(uuid,text,text,uuid),
+    statement_of_replaced(uuid,timestamp with time zone,timestamp with time zone,integer,boolean),
+    sums_of_replaced(export_jobs[]),
     take_over_record(row_records),
+    take_rows_replaced(bigint,integer,uuid[],bigint[]),
+    take_session_slot_replaced(uuid,uuid,double precision,boolean),
     take_turn(export_jobs),
     tell_open_incidents(),
     tie_answer(uuid,uuid,integer,uuid,text,text),
     time_of_leaving(export_jobs),
+    totals_of_job_replaced(export_jobs),
     troubled_pieces(export_jobs,integer),
     trust_records(uuid[]),
     turn_holder(uuid),
+    upload_is_needed_replaced(uuid,interval),
+    verdict_of_row_replaced(uuid,uuid),
     verdicts_on_offer(row_batches,uuid[],bigint[]),
+    wait_for_name_replaced(uuid,uuid,text,jsonb,double precision),
     wait_of_record(row_records),
     wake_released(),
     was_numbered_differently(export_jobs),
     was_released_whole(uuid),
+    watermark_replaced(integer,bytea),
     what_has_changed(uuid),
     withdraw_releases(export_jobs,uuid[],timestamp with time zone[]),
-    withholds_rows(integer);
+    withdraw_served_versions_replaced(text,uuid[],text),
+    withholds_rows(integer),
+    without_value(text,text),
+    write_off_replaced(integer,uuid[],text,text),
+    written_off_rows_replaced(integer);

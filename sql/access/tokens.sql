@@ -53,7 +53,7 @@ COMMENT ON FUNCTION finish_audit IS
     'No database role can change an entry in any other way.';
 GRANT EXECUTE ON FUNCTION finish_audit TO waybill_api, waybill_corrector, waybill_worker;
 
-CREATE FUNCTION plain_name(spelling text, OUT person text, OUT domain text) LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION normalize_person_name(spelling text, OUT person text, OUT domain text) LANGUAGE plpgsql STABLE AS $$
 BEGIN
     -- NFKC unifies variants of a character, such as full-width letters. PostgreSQL offers it only for UTF-8.
     IF getdatabaseencoding() = 'UTF8' THEN
@@ -64,14 +64,14 @@ BEGIN
     domain := nullif(trim(split_part(spelling, '@', 2)), '');
     person := regexp_replace(split_part(spelling, '@', 1), '^.*\\|(?<=.)\+.*$|[[:space:]._-]', '', 'g');
 END $$;
-COMMENT ON FUNCTION plain_name IS
+COMMENT ON FUNCTION normalize_person_name IS
     'Normalizes a person''s name or mail address for comparison. `person` is the name in lower case, without spaces, '
     'dots, hyphens, underscores, a leading DOMAIN\ and a +tag. `domain` is the mail domain, if there is one.';
-GRANT EXECUTE ON FUNCTION plain_name TO PUBLIC;
+GRANT EXECUTE ON FUNCTION normalize_person_name TO PUBLIC;
 
 CREATE FUNCTION is_same_person(one text, other text) RETURNS boolean LANGUAGE sql STABLE
 RETURN (SELECT first.person = second.person AND coalesce(first.domain = second.domain, true)
-        FROM plain_name(one) AS first, plain_name(other) AS second);
+        FROM normalize_person_name(one) AS first, normalize_person_name(other) AS second);
 COMMENT ON FUNCTION is_same_person IS
     'True if two names are spellings of the same one, such as Ada.Byron and ada_byron@example.com. Mail domains are '
     'compared only if both names have one.';

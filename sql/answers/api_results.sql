@@ -255,7 +255,7 @@ BEGIN
     SET read_at = clock_timestamp(), outcome = 'read', problem = NULL, rules = with_rules, reader = NULL,
         reading = NULL, dismissed_by = NULL, dismissed_because = NULL, dismissed_at = NULL
     WHERE id = answer.id;
-    part := part_for_own_job(answer, NULL);
+    part := find_or_add_api_part(answer, NULL);
     UPDATE answer_parts SET file_result = 'refused', file_code = 'import failed', file_reason = their_reason
     WHERE id = part;
     PERFORM refresh_answer_status(answer.id);
@@ -281,7 +281,7 @@ COMMENT ON FUNCTION reason_of_refused_result IS
 GRANT EXECUTE ON FUNCTION reason_of_refused_result TO waybill_api, waybill_corrector, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;
 
-CREATE FUNCTION part_for_own_job(answer answers, identifier text) RETURNS bigint LANGUAGE plpgsql AS $$
+CREATE FUNCTION find_or_add_api_part(answer answers, identifier text) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
     is_about_job boolean := identifier IS NULL
         OR identifier IN (
@@ -309,7 +309,7 @@ BEGIN
     END IF;
     RETURN part;
 END $$;
-COMMENT ON FUNCTION part_for_own_job IS
+COMMENT ON FUNCTION find_or_add_api_part IS
     'Returns the id of the part of an API''s answer for findings that quote `identifier`, and creates it if necessary. '
     'The part is matched to the job whose result was requested if `identifier` is null, or is one of that job''s reply '
     'fields or identifiers (`quotes`). Otherwise it is left to a person.';

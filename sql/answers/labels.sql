@@ -6,9 +6,9 @@
 -- until its part (the findings about one delivery) is matched to a job, and then gets the digest of the row's key. If
 -- the file has no such label, the finding keeps the label's digest, and counts as a row that the file did not have.
 --
--- A digest is a hash. `row_labels.file` identifies a file by its checksum (see labeled_file), and `member` tells the
--- files within an archive apart. In `answer_rows`, `words` is the partner's identifier as text, and `is_group` marks a
--- finding about several rows that the partner names only together.
+-- A digest is a hash. `row_labels.file` identifies a file by its checksum (see file_hash_prefix), and `member` tells
+-- the files within an archive apart. In `answer_rows`, `words` is the partner's identifier as text, and `is_group`
+-- marks a finding about several rows that the partner names only together.
 --
 -- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup. In the
 -- same way, `batch_id + 0` keeps it from using the index on the batch instead of the one on the label. Several
@@ -41,7 +41,7 @@ BEGIN
             SELECT batch_id, file, wanted, NULL::uuid AS job
             FROM label_use
             UNION ALL
-            SELECT batch.id, labeled_file(one.job), NULL, (one.job).id
+            SELECT batch.id, file_hash_prefix(one.job), NULL, (one.job).id
             FROM row_batches AS batch, jobs_with_batch(batch) AS one
             WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM label_use))
         ) AS combined
@@ -57,7 +57,7 @@ COMMENT ON FUNCTION jobs_with_labels IS
 CREATE FUNCTION labeled_rows(job export_jobs, part bigint) RETURNS TABLE (digest uuid, keys uuid[])
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 DECLARE
-    file_hash bigint := labeled_file(job);
+    file_hash bigint := file_hash_prefix(job);
     batch bigint;
 BEGIN
     FOR batch IN

@@ -209,7 +209,7 @@ DECLARE
     is_by_label boolean := jobs_with_rows IS NOT NULL AND answer.rules ? 'quotes_labels';
 BEGIN
     IF answer.about_job IS NOT NULL THEN
-        RETURN public.part_for_own_job(answer, identifier);
+        RETURN public.find_or_add_api_part(answer, identifier);
     ELSIF part IS NOT NULL THEN
         RETURN part;
     END IF;
@@ -255,7 +255,7 @@ COMMENT ON FUNCTION find_or_match_part IS
     'of `jobs_with_rows`, and creates the part if necessary. `kinds` lists the kinds of identifier that `identifier` '
     'may be. A new part is matched if exactly one job fits.';
 
-CREATE FUNCTION part_as_matched(of_answer uuid, grouping_key text, jobs uuid[], matched_by text, why_unmatched text)
+CREATE FUNCTION find_or_add_part(of_answer uuid, grouping_key text, jobs uuid[], matched_by text, why_unmatched text)
 RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -272,7 +272,7 @@ BEGIN
     END IF;
     RETURN part;
 END $$;
-COMMENT ON FUNCTION part_as_matched IS
+COMMENT ON FUNCTION find_or_add_part IS
     'Returns the id of the part with this `grouping_key`, and creates it if necessary. This is for findings that the '
     'caller has already matched to the first of `jobs` (`matched_by`), or has left to a person (`why_unmatched`). The '
     'part lists at most ten of the jobs as candidates.';

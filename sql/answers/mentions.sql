@@ -75,7 +75,7 @@ BEGIN
              ) AS found
     ),
     candidate AS MATERIALIZED (
-        SELECT row_batch.id AS batch_id, (one.job).id, labeled_file(one.job) AS file, one.positions,
+        SELECT row_batch.id AS batch_id, (one.job).id, file_hash_prefix(one.job) AS file, one.positions,
                (one.job).publish_intended_at AS sent_at
         FROM row_batches AS row_batch, jobs_with_batch(row_batch) AS one
         WHERE row_batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM occurrence))
@@ -159,7 +159,7 @@ BEGIN
     -- The rows go into two parts. The part that is matched to the job, if there is one, keeps them undecided. A second,
     -- unmatched part makes the answer need attention.
     parts := ARRAY(SELECT id FROM answer_parts WHERE answer_id = answer.id AND job_id = of_job ORDER BY number LIMIT 1);
-    parts := parts || part_as_matched(answer.id, 'mentioned ' || of_job, ARRAY[of_job], NULL, 'mentioned');
+    parts := parts || find_or_add_part(answer.id, 'mentioned ' || of_job, ARRAY[of_job], NULL, 'mentioned');
     last_number := greatest(
         0,
         (SELECT max(number) FROM answer_rows WHERE part_id = parts[1]),

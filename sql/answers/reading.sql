@@ -261,7 +261,7 @@ BEGIN
     LOOP
         found_part := CASE
             WHEN grouped.label IS NOT NULL
-                THEN part_as_matched(
+                THEN find_or_add_part(
                     of_answer, grouped.label, grouped.fitting_jobs, grouped.tied_by, grouped.why_untied
                 )
             ELSE find_or_match_part(
@@ -398,7 +398,7 @@ COMMENT ON FUNCTION finish_reading IS
     'and `signer` is the key whose signature on the answer was verified. Returns false if another reading has begun.';
 GRANT EXECUTE ON FUNCTION finish_reading TO waybill_worker;
 
-CREATE FUNCTION retire_incomplete_answer(incomplete uuid, whole uuid, reason text) RETURNS void
+CREATE FUNCTION dismiss_incomplete_answer(incomplete uuid, whole uuid, reason text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT dismiss_answer(earlier.tenant_id, earlier.id, 'Waybill', reason)
     FROM answers AS earlier
@@ -408,7 +408,7 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
       AND later.id = whole
       AND later.outcome <> 'unreadable'
 $$;
-COMMENT ON FUNCTION retire_incomplete_answer IS
+COMMENT ON FUNCTION dismiss_incomplete_answer IS
     'Dismisses the unreadable answer `incomplete`, which was fetched while the partner was still writing it. The '
     'caller has checked that its content is a prefix of the answer `whole`.';
-GRANT EXECUTE ON FUNCTION retire_incomplete_answer TO waybill_worker;
+GRANT EXECUTE ON FUNCTION dismiss_incomplete_answer TO waybill_worker;

@@ -272,7 +272,7 @@ BEGIN
         WHERE id = ANY (old_parts)
           AND refusals > 0
           AND coalesce(refused_at, (SELECT read_at FROM answers WHERE id = answer_id))
-              <= refusals_written_off_at(job_id)
+              <= refusals_written_off_until(job_id)
     );
     -- Refusals that the second reading merely repeats raise no new problem. They keep their original time, so that a
     -- write-off still covers them. Jobs with a new refusal are excluded, because record_differences has reset their

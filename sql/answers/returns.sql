@@ -5,7 +5,7 @@
 -- part (`answer_parts`) holds what an answer says about one delivery, and `quotes` has the identifiers of each file.
 --
 -- A row is identified by a digest, which is a hash of its key or label. A label is valid only in one file, which
--- `row_labels.file` and labeled_file identify. `publish_intended_at` is when a job passed the publish fence.
+-- `row_labels.file` and file_hash_prefix identify. `publish_intended_at` is when a job passed the publish fence.
 --
 -- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
 
@@ -37,7 +37,7 @@ BEGIN
     ),
     -- The jobs that had sent rows of those batches when the answer was first seen.
     candidate AS MATERIALIZED (
-        SELECT batch.id AS batch_id, (one.job).id, labeled_file(one.job) AS file, one.positions
+        SELECT batch.id AS batch_id, (one.job).id, file_hash_prefix(one.job) AS file, one.positions
         FROM row_batches AS batch, jobs_with_batch(batch) AS one
         WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM occurrence))
           AND (one.job).publish_intended_at < seen_at

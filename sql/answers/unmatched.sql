@@ -100,7 +100,7 @@ COMMENT ON FUNCTION count_unmatched IS
 GRANT EXECUTE ON FUNCTION count_unmatched TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION unmatched_records(of_job uuid) RETURNS TABLE (digest uuid, seen_at timestamptz, described jsonb)
+CREATE FUNCTION unmatched_findings(of_job uuid) RETURNS TABLE (digest uuid, seen_at timestamptz, described jsonb)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off AS $$
 DECLARE
@@ -129,12 +129,12 @@ BEGIN
              WHERE (fitting.part).file_result = 'refused'
          ) AS reported;
 END $$;
-COMMENT ON FUNCTION unmatched_records IS
+COMMENT ON FUNCTION unmatched_findings IS
     'Returns the findings, other than acceptances, of the unmatched parts that may be about a job, each with the '
     'digest of its row''s key. In `described`, `code` and `reason` are the partner''s, `quoted` is its identifier for '
     'the row or file, and `is_possible_return` marks a refusal in a list of returns. A refusal of the whole file has '
     'no digest.';
-GRANT EXECUTE ON FUNCTION unmatched_records TO waybill_api;
+GRANT EXECUTE ON FUNCTION unmatched_findings TO waybill_api;
 
 CREATE FUNCTION unknown_refused_rows(of_job uuid) RETURNS SETOF uuid
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

@@ -239,7 +239,7 @@ BEGIN
         -- Clearing the state of a problem that is already open makes it be announced again. `is_about_rows` would mean
         -- that only owed rows had raised it.
         INSERT INTO problems (tenant_id, destination_id, delivery_key)
-        VALUES (job.tenant_id, job.destination_id, owed_key(job))
+        VALUES (job.tenant_id, job.destination_id, main_delivery_key(job))
         ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE
         SET raised_at = excluded.raised_at, state = NULL, is_about_rows = false;
     END IF;

@@ -32,7 +32,7 @@ BEGIN
     ELSIF public.cancel_members(of_job, person, why) = 'HistoryUnknown' THEN
         RETURN false;
     END IF;
-    PERFORM public.cancel_part(this_job, person, why, true);
+    PERFORM public.cancel_single_job(this_job, person, why, true);
     RETURN true;
 END $$;
 COMMENT ON FUNCTION refuse_file IS

@@ -7,7 +7,7 @@
 --
 -- Each row has a position in its batch (`row_batches`), and an entry in `row_entries`. The entry is current
 -- (`is_current`) until a later batch takes the row, or a person decides to send it again. sent_rows.sql describes these
--- tables. `set_of` returns the id of a job's set, and `owed_key` the set's delivery key.
+-- tables. `set_of` returns the id of a job's set, and `main_delivery_key` the set's delivery key.
 --
 -- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays one index lookup for each
 -- outer row.
@@ -41,7 +41,7 @@ BEGIN
     END IF;
     RETURN QUERY
     SELECT entry.*
-    FROM batches_of_delivery(this_job.tenant_id, owed_key(this_job)) AS batch,
+    FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) AS batch,
          unconfirmed_positions(batch) AS positions,
          LATERAL (
              SELECT * FROM row_entries WHERE batch_id = batch.id AND position <@ positions AND is_current OFFSET 0
@@ -66,14 +66,14 @@ BEGIN
     was_given_up := EXISTS (
         SELECT FROM problems
         WHERE tenant_id = this_job.tenant_id
-          AND delivery_key = owed_key(this_job)
+          AND delivery_key = main_delivery_key(this_job)
           AND closed_as = 'dismissed'
           AND state IN ('failed', 'rejected')
     );
     -- A batch can have entries that matter here only if `was_passed` is set. It means that a later batch has taken one
     -- of its rows, or marked one to be sent again.
     RETURN EXISTS (
-        SELECT FROM batches_of_delivery(this_job.tenant_id, owed_key(this_job)) AS batch,
+        SELECT FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) AS batch,
                LATERAL (SELECT unconfirmed_positions(batch) WHERE batch.was_passed) AS unconfirmed (positions),
                LATERAL (
                    SELECT *

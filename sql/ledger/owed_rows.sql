@@ -47,11 +47,11 @@ COMMENT ON FUNCTION id_range_of IS
     'previous batch, so the ranges of consecutive batches merge. A row that stays owed through a long outage then '
     'needs only one range.';
 
-CREATE FUNCTION covers_batch(batch row_batches, other row_batches) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
+CREATE FUNCTION finds_rows_of(batch row_batches, other row_batches) RETURNS boolean LANGUAGE sql IMMUTABLE AS $$
     SELECT (batch).scope_digest = (other).scope_digest AND coalesce((batch).period_end >= (other).period_end, true)
            AND coalesce((batch).source_time >= (other).source_time, true)
 $$;
-COMMENT ON FUNCTION covers_batch IS
+COMMENT ON FUNCTION finds_rows_of IS
     'True if the query of `batch` can be expected to return the rows that `other` found. False if it may lack them '
     'merely because it has another scope, its period ends earlier, or its source database lagged behind.';
 

@@ -45,7 +45,7 @@ BEGIN
         WHERE batch_id = ANY (ARRAY(
             SELECT id
             FROM row_batches AS origin
-            WHERE record_id = batch.record_id AND has_debts AND kind = 'balance' AND covers_batch(batch, origin)
+            WHERE record_id = batch.record_id AND has_debts AND kind = 'balance' AND finds_rows_of(batch, origin)
         ))
           -- Only earlier balances have found the row, and no batch has taken it. A late row counts as gone only if this
           -- batch has read at least as far back as the balance that found it.

@@ -127,7 +127,7 @@ COMMENT ON FUNCTION assign_order_position IS
     'Gives the delivery of a claimed job its position in the delivery order and its serial number, unless it already '
     'has them.';
 
-CREATE FUNCTION keep_order(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION maintain_order(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     turn turns;
     original uuid := coalesce(changed.replaces_job_id, changed.id);
@@ -162,7 +162,7 @@ BEGIN
         PERFORM assign_order_position(changed);
     END IF;
 END $$;
-COMMENT ON FUNCTION keep_order IS
+COMMENT ON FUNCTION maintain_order IS
     'Maintains the delivery order when a job changes. A claimed job gets a position and a serial number, and a job '
     'that is canceled, stopped, rejected or moved gives them up. When a job ends, the next one is woken. former and '
     'changed are the job''s row before and after the change.';

@@ -6,7 +6,7 @@
 -- something last went wrong. `is_about_rows` marks a problem that concerns only owed rows.
 --
 -- The view `open_problems` adds each delivery's present state, which sql/states/codes.sql explains. The files of a set
--- share one problem, under the set's delivery key, which `owed_key` returns.
+-- share one problem, under the set's delivery key, which `main_delivery_key` returns.
 
 CREATE FUNCTION announce_closed_problem(closed problems) RETURNS void
 LANGUAGE sql AS $$
@@ -68,7 +68,9 @@ CREATE FUNCTION dismiss_problem(
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    of_key text := (SELECT owed_key(one) FROM export_jobs AS one WHERE tenant_id = tenant AND id = problem_or_job);
+    of_key text := (
+        SELECT main_delivery_key(one) FROM export_jobs AS one WHERE tenant_id = tenant AND id = problem_or_job
+    );
     of_set uuid;
     problem problems;
     needs_attention boolean;

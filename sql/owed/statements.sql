@@ -7,10 +7,11 @@
 -- `delivery_forgotten` marks a job whose delivery was lost in a restore, and that a person then closed as delivered.
 -- `row_records` has the ledgers, which store the amounts of rows until a purge removes them.
 --
--- A set is sent by its own job and its members (`member_of`), and `owed_key` returns the set's delivery key for all of
--- them. A run that has `completed_by_pieces` sent no file itself, so only its pieces count. `job_answers` sums up the
--- partner's answers about a job. Its `result` is 'received' (nothing is decided yet), 'accepted', 'partly_accepted' or
--- 'refused', and `is_disputed` means that the partner has both refused the file and accepted some of it.
+-- A set is sent by its own job and its members (`member_of`), and `main_delivery_key` returns the set's delivery key
+-- for all of them. A run that has `completed_by_pieces` sent no file itself, so only its pieces count. `job_answers`
+-- sums up the partner's answers about a job. Its `result` is 'received' (nothing is decided yet), 'accepted',
+-- 'partly_accepted' or 'refused', and `is_disputed` means that the partner has both refused the file and accepted some
+-- of it.
 --
 -- `OFFSET 0` keeps the planner from merging a subquery into the outer query, where its expressions would be computed
 -- again for each use.
@@ -27,7 +28,7 @@ GRANT EXECUTE ON FUNCTION time_of_sending TO PUBLIC;
 CREATE FUNCTION totals_of(senders export_jobs[]) RETURNS TABLE (totals jsonb) LANGUAGE sql STABLE AS $$
     SELECT to_jsonb(counted) || jsonb_build_object(
         'job', coalesce((last_job).member_of, (last_job).id),
-        'delivery_key', owed_key(last_job),
+        'delivery_key', main_delivery_key(last_job),
         'at', time_of_sending(last_job),
         'sums', CASE WHEN is_purged THEN '[]' ELSE (SELECT sums FROM sums_of(known_jobs)) END,
         'has_purged_sums', is_purged,
@@ -215,13 +216,13 @@ BEGIN
                                WHEN (SELECT is_disputed OR disputed_rows > 0 FROM job_answers WHERE job_id = (job).id)
                                    THEN true
                                WHEN latest_contradiction((job).id) IS NULL THEN false
-                               ELSE state_of_file(file_facts((job).tenant_id, owed_key(job))) = 'contradicted'
+                               ELSE state_of_file(file_facts((job).tenant_id, main_delivery_key(job))) = 'contradicted'
                            END
                        )
                    ) || coalesce(line_of_run(run, count(*)), '{}') AS details
             FROM files_sent_between(destination, since, before),
                  LATERAL (SELECT CASE WHEN by_run THEN run_of(job) END AS run) AS piece
-            GROUP BY run, CASE WHEN run IS NULL THEN owed_key(job) END, arrival
+            GROUP BY run, CASE WHEN run IS NULL THEN main_delivery_key(job) END, arrival
         ),
         line AS MATERIALIZED (SELECT arrival, at, files, totals || details AS entry FROM gathered, totals_of(senders)),
         summed AS (

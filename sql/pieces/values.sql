@@ -2,7 +2,7 @@
 -- comes from the tenant's rows, so only people who may see content may see it. It is also part of the piece's file
 -- name, so names must be masked too.
 
-CREATE FUNCTION without_value(clear_text text, value text) RETURNS text LANGUAGE sql IMMUTABLE
+CREATE FUNCTION mask_piece_value(clear_text text, value text) RETURNS text LANGUAGE sql IMMUTABLE
 RETURN CASE
     -- If a short number stands alone somewhere in the text, it is masked only there. If the value is 2, masking the 2
     -- in a date as well would reveal the value. Otherwise it is part of a longer number, such as the padded 0002, and
@@ -11,10 +11,10 @@ RETURN CASE
         THEN regexp_replace(clear_text, '(?<![0-9])' || value || '(?![0-9])', '***', 'g')
     ELSE replace(clear_text, value, '***')
 END;
-COMMENT ON FUNCTION without_value IS
+COMMENT ON FUNCTION mask_piece_value IS
     'Returns clear_text with a piece''s value replaced by ***. A number of up to three digits that stands alone '
     'somewhere in the text is replaced only where it does.';
-GRANT EXECUTE ON FUNCTION without_value TO PUBLIC;
+GRANT EXECUTE ON FUNCTION mask_piece_value TO PUBLIC;
 
 CREATE FUNCTION piece_masks(ids uuid[], except_tenants uuid[]) RETURNS TABLE (clear text, masked text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off
@@ -41,7 +41,7 @@ BEGIN
         -- The value can appear in the file's name, in its reference, and in the name of an answer about it. A name is
         -- masked in three forms: in full, without its folders, and also without extensions such as .csv.gz.
         RETURN QUERY
-        SELECT DISTINCT form, without_value(form, piece.value)
+        SELECT DISTINCT form, mask_piece_value(form, piece.value)
         FROM (
             VALUES (piece.value), ((piece.job).expected_file_name), (reference_of(piece.job))
             UNION ALL

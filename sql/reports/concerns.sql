@@ -347,7 +347,8 @@ GRANT SELECT ON awaited_confirmations TO waybill_api, waybill_corrector, waybill
     waybill_recovery, waybill_worker;
 
 CREATE VIEW long_name_waits AS
-SELECT 'name_taken' AS kind, job.destination_id, job.id AS job_id, owed_key(job) AS subject, file ->> 'why' AS why
+SELECT 'name_taken' AS kind, job.destination_id, job.id AS job_id, main_delivery_key(job) AS subject,
+       file ->> 'why' AS why
 FROM name_waits AS wait
 JOIN export_jobs AS job ON job.id = wait.job_id
 JOIN destinations ON destinations.id = job.destination_id

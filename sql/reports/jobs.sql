@@ -61,7 +61,7 @@ BEGIN
                             SELECT FROM public.export_jobs
                             WHERE id = public.job_blocking_order(destination.id)
                               AND delivery_key = CASE job.status
-                                  WHEN 'Failed' THEN public.owed_key(job)
+                                  WHEN 'Failed' THEN public.main_delivery_key(job)
                                   ELSE job.delivery_key
                               END
                               AND status NOT IN ('Queued', 'Running', 'Delivering')

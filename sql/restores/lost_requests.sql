@@ -9,7 +9,7 @@
 -- sending them, and `row.decide` is a decision on owed rows. `destination.state_serial` sets the last serial number.
 -- `job.reconcile` settles an unknown outcome, and `job.correct` changes a known one. Four actions are not requests:
 -- `write_off_rows` and `resend_rows` have the rows that a request affected (see write_offs.sql), and `refusing_answer`
--- and `add_answer` describe a partner's answer (see `restore_refusing_answers`).
+-- and `add_answer` describe a partner's answer (see `flag_lost_answers`).
 
 CREATE FUNCTION request_line_id(entry bigint, recorded timestamptz) RETURNS uuid LANGUAGE sql IMMUTABLE
     RETURN encode(int8send(entry) || timestamptz_send(recorded), 'hex')::uuid;
@@ -273,7 +273,7 @@ COMMENT ON FUNCTION restore_ended_runs IS
     'Restores the scheduled jobs that were created after the backup, and that a person ended before they were sent. '
     'Their schedules would otherwise create them again.';
 
-CREATE FUNCTION restore_refusing_answers() RETURNS void LANGUAGE sql AS $$
+CREATE FUNCTION flag_lost_answers() RETURNS void LANGUAGE sql AS $$
     -- The audit entry's detail has columns of `answers`, and `about` says what the answer was about. `stands_for` is
     -- the unreadable answer in whose place a person added this one.
     INSERT INTO answers (
@@ -303,12 +303,12 @@ CREATE FUNCTION restore_refusing_answers() RETURNS void LANGUAGE sql AS $$
     WHERE part = 'request' AND content #>> '{entry,action}' = 'refusing_answer'
     ON CONFLICT DO NOTHING
 $$;
-COMMENT ON FUNCTION restore_refusing_answers IS
+COMMENT ON FUNCTION flag_lost_answers IS
     'Records each lost answer that refused something, or that a person had added, as an unreadable answer that needs '
     'attention until it is fetched or added again. The partner may have removed the answer, and its refusals would '
     'otherwise go unnoticed.';
 
-CREATE FUNCTION restore_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
+CREATE FUNCTION record_lost_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
     WITH lost AS (SELECT * FROM lost_requests()),
     marked AS (UPDATE journal_lines SET is_returned = true WHERE attempt_id IN (SELECT line FROM lost)),
     disabled AS (
@@ -383,7 +383,7 @@ CREATE FUNCTION restore_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
         )
     )
 $$;
-COMMENT ON FUNCTION restore_requests IS
+COMMENT ON FUNCTION record_lost_requests IS
     'Records the lost requests in the audit log with the outcome LostInRestore, and disables each destination at which '
     'one of them kept something from being sent. Returns the requests and the disabled destinations, for the recovery '
     'plan.';

@@ -132,7 +132,7 @@ BEGIN
                 );
         END;
     END LOOP;
-    PERFORM restore_ended_runs(), restore_refusing_answers();
+    PERFORM restore_ended_runs(), flag_lost_answers();
     -- `turns` has the delivery order. Its last position must belong to the last publish, in whichever order the
     -- journals were imported, so each restored delivery is moved to the end, oldest first. `DEFAULT` is the next
     -- position. A delivery stays in place if its first job has a publish that did not come from a journal.
@@ -339,7 +339,7 @@ BEGIN
     );
     obstacles := restore_deliveries();
     PERFORM restore_rows_to_send_again();
-    plan := plan || restore_requests(person);
+    plan := plan || record_lost_requests(person);
     WITH listed AS (SELECT * FROM jsonb_to_recordset(listings) AS file (destination uuid, name text, modified float8)),
     journaled AS (SELECT * FROM journaled_deliveries() WITH ORDINALITY),
     -- The clock of the partner's server may be wrong. A file therefore also counts as new if it was modified after the

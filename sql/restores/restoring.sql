@@ -10,7 +10,7 @@
 -- `day`. `looks` has the planned checks of the partner's server. `export_jobs.delivery_forgotten` marks a job that was
 -- recorded as delivered after a restore, without its publish.
 
-CREATE FUNCTION restore_turn(turn turns) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION restore_order_position(turn turns) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     days date[] := (SELECT serial_period(rules, turn.day) FROM destinations WHERE id = turn.destination_id);
     other export_jobs;
@@ -75,7 +75,7 @@ BEGIN
       AND day IS NULL
       AND (SELECT piece_of FROM export_jobs WHERE id = turn.original_job_id) IS NOT NULL;
 END $$;
-COMMENT ON FUNCTION restore_turn IS
+COMMENT ON FUNCTION restore_order_position IS
     'Restores a delivery''s position in the delivery order and its serial number, and advances the counter to that '
     'number.';
 
@@ -299,7 +299,7 @@ BEGIN
     WHERE job_id = job.id AND attempt_id = job.attempt_id AND detail ? 'api';
     -- In the backup, the job may still be waiting for its final name to become free.
     DELETE FROM name_waits WHERE job_id = job.id;
-    PERFORM restore_turn(jsonb_populate_record(NULL::turns, job_json -> 'turn'))
+    PERFORM restore_order_position(jsonb_populate_record(NULL::turns, job_json -> 'turn'))
     WHERE job_json ->> 'turn' IS NOT NULL;
     PERFORM restore_files(job, job_json);
     IF scheduled.job_id IS NOT NULL THEN

@@ -185,7 +185,7 @@ BEGIN
         FROM begun;
         DELETE FROM row_amounts WHERE batch_id = restored.id;
         -- Each removed row counts as sent by its previous entry again, if it has one.
-        PERFORM choose_current(keys), link_owed_rows(ledger.id, keys);
+        PERFORM choose_current_entries(keys), link_owed_rows(ledger.id, keys);
         -- `covers_until` is the time to which a batch advances the watermark. It stays null, so the watermark remains
         -- where it was in the backup. The next query then also finds the rows of lost files that were never sent.
         -- `has_debts` means that the batch may have owed rows, and `rows_dropped` counts rows that the builder got but

@@ -1,9 +1,9 @@
 -- Keeps write-offs and skips of rows from being lost in a restore, after which those rows would be sent. Both are a
 -- person's decision that rows count as sent although no file has delivered them, and are batches of the kind `skip`.
 --
--- `note_write_off` makes an audit entry for each such decision (`write_off_rows`), and for each decision to send rows
--- again (`resend_rows`). Hosts copy these entries to their journals together with the rows, which are under the key
--- `write_off` for both actions. A recovery records the written-off rows as skipped.
+-- `audit_row_decision` makes an audit entry for each such decision (`write_off_rows`), and for each decision to send
+-- rows again (`resend_rows`). Hosts copy these entries to their journals together with the rows, which are under the
+-- key `write_off` for both actions. A recovery records the written-off rows as skipped.
 --
 -- `row_records` has the ledgers, and `row_debts` the owed rows. `journal_lines` has the imported lines of the journals.
 -- There, `part` is `request` for an audit entry, and `is_returned` means that a line has been restored.
@@ -20,9 +20,9 @@ CREATE FUNCTION journal_write_off(audit_detail jsonb) RETURNS jsonb LANGUAGE sql
     WHERE batch.id = (audit_detail ->> 'batch')::bigint
 $$;
 COMMENT ON FUNCTION journal_write_off IS
-    'Returns what a journal stores for an audit entry of note_write_off: the batch, its ledger (record) and the packed '
-    'rows. audit_detail has the id of the batch and the positions of the rows in it, which all lie in one chunk of '
-    '16,384 (position >> 14).';
+    'Returns what a journal stores for an audit entry of audit_row_decision: the batch, its ledger (record) and the '
+    'packed rows. audit_detail has the id of the batch and the positions of the rows in it, which all lie in one '
+    'chunk of 16,384 (position >> 14).';
 
 CREATE FUNCTION write_offs_await_journal(OUT is_awaited boolean, OUT has_worker boolean)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

@@ -16,13 +16,13 @@ BEGIN
     RETURN job.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown')
         -- The partner's server is still being checked, so the partner may yet refuse the file.
         OR EXISTS (SELECT FROM looks WHERE job_id = job.id AND ended_at IS NULL)
-        -- `owed_key` is the delivery key of the job, or of its set. `dismissed` means given up, and `rows_settled` that
-        -- the file failed or was refused, but none of its rows is still owed.
+        -- `main_delivery_key` is the delivery key of the job, or of its set. `dismissed` means given up, and
+        -- `rows_settled` that the file failed or was refused, but none of its rows is still owed.
         OR (
-            state_of_file(file_facts(job.tenant_id, owed_key(job))) NOT IN (
+            state_of_file(file_facts(job.tenant_id, main_delivery_key(job))) NOT IN (
                 'delivered', 'nothing_to_send', 'canceled', 'dismissed'
             )
-            AND (delivery_state(job.tenant_id, owed_key(job))).state <> 'rows_settled'
+            AND (delivery_state(job.tenant_id, main_delivery_key(job))).state <> 'rows_settled'
         );
 END $$;
 COMMENT ON FUNCTION kept_file_is_needed IS

@@ -1,7 +1,7 @@
 -- Carries out a person's decision about the rows that a delivery owes: send them in the next file, put them on hold,
 -- write them off, or withdraw them. The functions that handle many rows do one short step, and the host calls them
 -- until nothing is left. Rows are identified by the digests of their keys (`keys`). A job's delivery is found by
--- owed_key, which is its delivery key or, for a member of a set, that of the set.
+-- main_delivery_key, which is its delivery key or, for a member of a set, that of the set.
 --
 -- `row_records` has the ledgers, and `row_debts` the owed rows. Their reason (`why`) is `due` for a row that goes into
 -- the next file, `held` for one on hold, `late` for one older than the lookback, and `unsure` for a late one that may
@@ -10,7 +10,7 @@
 --
 -- A write-off is stored as a skip: a batch without a file, whose rows count as already sent.
 
-CREATE FUNCTION note_write_off(
+CREATE FUNCTION audit_row_decision(
     of_batch bigint, positions int4multirange, person text, why text, sends_again boolean DEFAULT false
 ) RETURNS void
 LANGUAGE sql AS $$
@@ -27,7 +27,7 @@ LANGUAGE sql AS $$
         generate_series(coalesce(lower(positions), 0) >> 14, coalesce(upper(positions) - 1, 0) >> 14) AS chunk
     WHERE ledger.id = (SELECT record_id FROM row_batches WHERE id = of_batch)
 $$;
-COMMENT ON FUNCTION note_write_off IS
+COMMENT ON FUNCTION audit_row_decision IS
     'Adds a person''s decision about the rows at these positions of a batch to the audit log, in entries of at most '
     '16,384 rows. The decision is a write-off or skip or, with sends_again, to send the rows again, which may undo a '
     'write-off. Hosts copy these entries to their journals, so that the decision survives a restore.';
@@ -57,7 +57,7 @@ BEGIN
     INSERT INTO row_entries (key, digest, batch_id, position)
     SELECT key, digest, skip, row_number() OVER () - 1
     FROM ended;
-    PERFORM note_write_off(skip, int4multirange(int4range(0, cardinality(keys))), person, stated_reason);
+    PERFORM audit_row_decision(skip, int4multirange(int4range(0, cardinality(keys))), person, stated_reason);
 END $$;
 COMMENT ON FUNCTION write_off IS
     'Writes off these owed rows of a ledger. They move to a new skip, so that no later file takes them.';
@@ -70,7 +70,7 @@ BEGIN
     PERFORM FROM row_records WHERE destination_id = this_job.destination_id ORDER BY id FOR NO KEY UPDATE;
     UPDATE row_batches
     SET holds_returned = puts_on_hold
-    WHERE id = ANY (ARRAY(SELECT id FROM batches_of_delivery(this_job.tenant_id, owed_key(this_job))));
+    WHERE id = ANY (ARRAY(SELECT id FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job))));
 END $$;
 COMMENT ON FUNCTION hold_rows_of IS
     'Sets whether the rows of the delivery of the job `of_job` go on hold if they become owed again. The host sets '
@@ -88,7 +88,9 @@ DECLARE
     batch row_batches;
     keys uuid[];
 BEGIN
-    FOR batch IN SELECT * FROM batches_of_delivery(this_job.tenant_id, owed_key(this_job)) ORDER BY record_id, id LOOP
+    FOR batch IN
+        SELECT * FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) ORDER BY record_id, id
+    LOOP
         PERFORM FROM row_records WHERE id = batch.record_id FOR NO KEY UPDATE;
         PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = batch.record_id AND is_open;
         -- The owed rows must be up to date first. Returning 1 makes the caller call again.
@@ -152,7 +154,7 @@ BEGIN
     PERFORM withdraw_rows(array_agg(key))
     FROM (
         SELECT key
-        FROM batches_of_delivery(this_job.tenant_id, owed_key(this_job)) AS batch, rows_owed_by(batch)
+        FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) AS batch, rows_owed_by(batch)
         WHERE why = 'missing' AND needs_person
         LIMIT 16384
     ) AS missing

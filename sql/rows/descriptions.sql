@@ -196,14 +196,14 @@ BEGIN
         -- A resend has the same rows as the file that it repeats, so only the earliest job with those rows is listed.
         arrived AS MATERIALIZED (
             SELECT DISTINCT ON (batch.id, carrier.positions) batch.id AS batch_id, batch.send, carrier.positions,
-                   (carrier.job).id AS job_id, public.owed_key(carrier.job) AS delivery_key,
+                   (carrier.job).id AS job_id, public.main_delivery_key(carrier.job) AS delivery_key,
                    (carrier.job).expected_file_name
             FROM public.row_batches AS batch, public.jobs_with_batch(batch) AS carrier
             WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM pair))
               AND batch.send <> 'all'
               AND (carrier.job).status = 'Completed'
-              -- owed_key is a job's delivery key or, for a member of a set, that of the set.
-              AND public.owed_key(carrier.job) <> public.owed_key(this_job)
+              -- main_delivery_key is a job's delivery key or, for a member of a set, that of the set.
+              AND public.main_delivery_key(carrier.job) <> public.main_delivery_key(this_job)
             ORDER BY batch.id, carrier.positions, (carrier.job).created_at
         )
         SELECT carried.query, this_job.expected_file_name, max(place.own_number), arrived.job_id, arrived.delivery_key,

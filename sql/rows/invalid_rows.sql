@@ -50,7 +50,7 @@ BEGIN
         -- `+ 0` keeps the planner from using the index on batch_id, so that each entry is found by its key.
         DELETE FROM row_entries WHERE key = one.key AND is_current AND batch_id + 0 = of_batch;
         DELETE FROM row_amounts WHERE batch_id = of_batch AND position = entry.position;
-        PERFORM choose_current(ARRAY[one.key]);
+        PERFORM choose_current_entries(ARRAY[one.key]);
     END LOOP;
     -- `rows_left` counts the due rows that the batch has left owed.
     UPDATE row_batches

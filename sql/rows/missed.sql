@@ -47,7 +47,7 @@ COMMENT ON FUNCTION count_missed_rows IS
     'of the keys.';
 GRANT EXECUTE ON FUNCTION count_missed_rows TO waybill_api;
 
-CREATE FUNCTION decide_balanced_rows(of_ledger integer, to_send boolean, person text, stated_reason text)
+CREATE FUNCTION decide_about_missed_rows(of_ledger integer, to_send boolean, person text, stated_reason text)
 RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
@@ -67,7 +67,7 @@ BEGIN
     END IF;
     RETURN cardinality(keys);
 END $$;
-COMMENT ON FUNCTION decide_balanced_rows IS
+COMMENT ON FUNCTION decide_about_missed_rows IS
     'Makes up to 16,384 of the missed_rows of a ledger due or, if `to_send` is false, writes them off. Rows to be sent '
     'that the query no longer returns are withdrawn. Call it until it returns 0.';
-GRANT EXECUTE ON FUNCTION decide_balanced_rows TO waybill_api;
+GRANT EXECUTE ON FUNCTION decide_about_missed_rows TO waybill_api;

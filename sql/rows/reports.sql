@@ -8,7 +8,7 @@
 -- `missing` (no longer in the query) and `on_its_way` (in a later file). `carried_by` is the batch of that later file,
 -- and `is_carried` says that there is one. A surplus row is one that its build left for a later file.
 --
--- A job's delivery is found by owed_key, which is its delivery key or, for a member of a set, that of the set.
+-- A job's delivery is found by main_delivery_key, which is its delivery key or, for a member of a set, that of the set.
 --
 -- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it runs as written. `+ 0` keeps it
 -- from using an index on that column, so that a row is found by its key.
@@ -17,7 +17,9 @@
 -- each batch.
 CREATE FUNCTION owed_rows_of(this_job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
-    batches row_batches[] := ARRAY(SELECT one FROM batches_of_delivery(this_job.tenant_id, owed_key(this_job)) AS one);
+    batches row_batches[] := ARRAY(
+        SELECT one FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) AS one
+    );
     -- A row that an earlier build owes may be waiting in this job's own file or set. It must not be reported as being
     -- in a later file.
     own_batches bigint[] := ARRAY(
@@ -27,7 +29,7 @@ DECLARE
     );
 BEGIN
     RETURN jsonb_build_object(
-        'state', (delivery_state(this_job.tenant_id, owed_key(this_job))).state,
+        'state', (delivery_state(this_job.tenant_id, main_delivery_key(this_job))).state,
         'dropped', (SELECT coalesce(sum(rows_dropped), 0) FROM unnest(batches)),
         'withdrawn', (
             SELECT count(DISTINCT key)
@@ -355,7 +357,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                 ELSE coalesce(standing, 'not_on_record')
             END,
             'job', job,
-            'delivery_key', (SELECT owed_key(one) FROM export_jobs AS one WHERE id = job),
+            'delivery_key', (SELECT main_delivery_key(one) FROM export_jobs AS one WHERE id = job),
             'verdict', (SELECT (verdict_of_row(job, keys[place])).result FROM job_answers WHERE job_id = job)
         )
         ORDER BY place
@@ -370,7 +372,7 @@ COMMENT ON FUNCTION look_up_rows IS
     'is not_on_record if a row is neither in the ledger nor owed.';
 GRANT EXECUTE ON FUNCTION look_up_rows TO waybill_api;
 
-CREATE FUNCTION row_findings() RETURNS TABLE (kind text, destination uuid, subject text, why text)
+CREATE FUNCTION doctor_notes_on_rows() RETURNS TABLE (kind text, destination uuid, subject text, why text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp ROWS 10 AS $$
 BEGIN
     RETURN QUERY
@@ -404,12 +406,12 @@ BEGIN
     JOIN destinations ON id = destination_id
     WHERE notes.kind = 'source_in_doubt' AND NOT is_retired(id);
 END $$;
-COMMENT ON FUNCTION row_findings IS
+COMMENT ON FUNCTION doctor_notes_on_rows IS
     'Returns the notes about rows and sources that `waybill doctor` shows. Those that need a person are in '
     'open_concerns instead. The kinds are rows_to_follow (owed rows wait for the next file), deletions_unsent (send = '
     '"changes" does not report deleted rows), no_balance (no daily balance is set), query_unchecked (a query has an '
     'error that is not certain) and source_in_doubt (a build has left a note about its source).';
-GRANT EXECUTE ON FUNCTION row_findings TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+GRANT EXECUTE ON FUNCTION doctor_notes_on_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
 CREATE FUNCTION unknown_rows(keys uuid[]) RETURNS uuid[]

@@ -26,12 +26,12 @@ BEGIN
         -- waiting for the ledger's lock, which would be a deadlock.
         CONTINUE WHEN EXISTS (
             SELECT FROM problems
-            WHERE tenant_id = refused.tenant_id AND delivery_key = owed_key(refused) AND closed_at IS NULL
+            WHERE tenant_id = refused.tenant_id AND delivery_key = main_delivery_key(refused) AND closed_at IS NULL
         );
-        -- owed_key is the job's delivery key or, for a member of a set, that of the set.
+        -- main_delivery_key is the job's delivery key or, for a member of a set, that of the set.
         INSERT INTO problems (tenant_id, destination_id, delivery_key, is_about_rows)
-        SELECT refused.tenant_id, refused.destination_id, owed_key(refused), true
-        FROM delivery_state(refused.tenant_id, owed_key(refused))
+        SELECT refused.tenant_id, refused.destination_id, main_delivery_key(refused), true
+        FROM delivery_state(refused.tenant_id, main_delivery_key(refused))
         WHERE state IN ('rows_refused', 'contradicted')
         ON CONFLICT DO NOTHING;
     END LOOP;
@@ -42,7 +42,7 @@ COMMENT ON FUNCTION reopen_refusals IS
 
 -- These statements avoid joins, so that the planner cannot choose to compare every key with every entry. `+ 0` keeps
 -- the planner from using the index on batch_id, so that each entry is found by its key.
-CREATE FUNCTION choose_current(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+CREATE FUNCTION choose_current_entries(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     revived bigint[];
 BEGIN
@@ -71,7 +71,7 @@ BEGIN
     FROM chosen;
     PERFORM reopen_refusals(batch) FROM row_batches AS batch WHERE id = ANY (revived);
 END $$;
-COMMENT ON FUNCTION choose_current IS
+COMMENT ON FUNCTION choose_current_entries IS
     'Makes the latest active entry of each of these rows its current one. An entry is active if its row has arrived or '
     'still may, and no person has marked it to be sent again.';
 
@@ -130,7 +130,7 @@ BEGIN
         ON CONFLICT (key) DO UPDATE
         SET amount = excluded.amount, currency = excluded.currency;
     END IF;
-    PERFORM choose_current(keys);
+    PERFORM choose_current_entries(keys);
     PERFORM link_owed_rows(batch.record_id, keys);
     UPDATE row_batches SET applied = (applied - stale_part) + (held * stale_part) WHERE id = batch.id;
 END $$;

@@ -80,7 +80,7 @@ BEGIN
     -- Add the decision to the audit log, from which hosts copy it to their journals. The last argument says that the
     -- rows are sent again, and not written off. In recovery mode, the decision is being restored from a journal, which
     -- already has it.
-    PERFORM note_write_off(holder, positions, person, why, true)
+    PERFORM audit_row_decision(holder, positions, person, why, true)
     FROM unnest(holders, holder_positions) AS one (holder, positions)
     WHERE NOT installation_in_recovery_mode();
     -- `was_passed` makes the guard at cutoff 2 check the rows of these batches, so that a waiting file which has one of

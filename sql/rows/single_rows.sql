@@ -52,8 +52,9 @@ BEGIN
         )
         FROM (
             SELECT DISTINCT one.key, (SELECT query FROM row_records WHERE id = batch.record_id)
-            -- owed_key is the job's delivery key or, for a member of a set, that of the set.
-            FROM batches_of_delivery(this_job.tenant_id, owed_key(this_job)) AS batch, rows_owed_by(batch) AS one
+            -- main_delivery_key is the job's delivery key or, for a member of a set, that of the set.
+            FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) AS batch,
+                 rows_owed_by(batch) AS one
             WHERE one.why = 'bad' AND one.needs_person
         ) AS owed, LATERAL (SELECT words, cause FROM row_debts WHERE key = owed.key LIMIT 1) AS owed_row
     );

@@ -8,8 +8,8 @@
 -- meaning: a person has put the row on hold.
 --
 -- Under send = "all", every file has all rows of its query, so there is nothing to decide about single rows.
--- filters_sent_rows is false for such a ledger. A job's delivery is found by owed_key, which is its delivery key or,
--- for a member of a set, that of the set.
+-- filters_sent_rows is false for such a ledger. A job's delivery is found by main_delivery_key, which is its delivery
+-- key or, for a member of a set, that of the set.
 --
 -- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it runs as written.
 
@@ -95,7 +95,7 @@ GRANT EXECUTE ON FUNCTION has_decided_rows TO waybill_api;
 CREATE FUNCTION note_refusals_written_off(of_job uuid, is_refused_whole boolean, person text, why text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    PERFORM note_write_off(batch_id, range_agg(int4range(position, position + 1)), person, why)
+    PERFORM audit_row_decision(batch_id, range_agg(int4range(position, position + 1)), person, why)
     FROM refused_entries(of_job, is_refused_whole)
     GROUP BY batch_id;
 END $$;
@@ -143,7 +143,7 @@ BEGIN
         INSERT INTO row_entries (key, digest, batch_id, position)
         SELECT key, digest, skip, place - 1
         FROM unnest(refused.keys, refused.digests) WITH ORDINALITY AS one (key, digest, place);
-        PERFORM note_write_off(skip, int4multirange(int4range(0, refused.count)), person, why);
+        PERFORM audit_row_decision(skip, int4multirange(int4range(0, refused.count)), person, why);
         written_off := written_off + refused.count;
     END LOOP;
     RETURN written_off;
@@ -159,7 +159,7 @@ SET jit = off SET work_mem = '32MB' AS $$
 DECLARE
     this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
     batches row_batches[] := ARRAY(
-        SELECT one FROM batches_of_delivery(this_job.tenant_id, owed_key(this_job)) AS one WHERE with_unsent
+        SELECT one FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) AS one WHERE with_unsent
     );
 BEGIN
     RETURN QUERY
@@ -244,7 +244,7 @@ BEGIN
             AND EXISTS (
                 SELECT FROM problems
                 WHERE tenant_id = this_job.tenant_id
-                  AND delivery_key = owed_key(this_job)
+                  AND delivery_key = main_delivery_key(this_job)
                   AND closed_as = 'dismissed'
                   AND state = 'contradicted'
                   AND raised_at >= (

@@ -300,12 +300,12 @@ BEGIN
           AND kind = 'file'
           AND built_at < this_batch.began_at
           AND rows_taken > 0
-          AND covers_batch(this_batch, other)
+          AND finds_rows_of(this_batch, other)
     );
 END $$;
 COMMENT ON FUNCTION unsettled_batches_covered_by IS
     'Returns the batches of earlier files that are not settled, and whose rows the query of this_batch should also '
-    'return. That requires the same scope, and a period and a state of the source that are no older (covers_batch).';
+    'return. That requires the same scope, and a period and a state of the source that are no older (finds_rows_of).';
 
 CREATE FUNCTION compare_with_earlier_files(this_batch row_batches, keys uuid[]) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -532,7 +532,7 @@ BEGIN
             WHERE batch_id = ANY (ARRAY(
                 SELECT id
                 FROM row_batches AS origin
-                WHERE record_id = this_batch.record_id AND has_debts AND covers_batch(this_batch, origin)
+                WHERE record_id = this_batch.record_id AND has_debts AND finds_rows_of(this_batch, origin)
             ))
               AND seen_by < of_batch
               AND carried_by IS NULL
@@ -543,7 +543,7 @@ BEGIN
     END IF;
     PERFORM report_stuck_owed_rows(this_batch.record_id);
     -- A skip is a person's decision, so it goes into the audit log.
-    PERFORM note_write_off(
+    PERFORM audit_row_decision(
         of_batch, int4multirange(int4range(0, rows_offered)), this_batch.decided_by, this_batch.reason
     )
     WHERE this_batch.kind = 'skip';

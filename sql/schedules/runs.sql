@@ -16,7 +16,7 @@
 -- A destination's active version is the row of `destination_versions` that has `in_force_since`, and its `query_digest`
 -- identifies its queries.
 
-CREATE FUNCTION has_same_times(before jsonb, after jsonb) RETURNS boolean
+CREATE FUNCTION adds_no_runs(before jsonb, after jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE
 RETURN coalesce(
     before -> 'cron' = after -> 'cron'
@@ -37,10 +37,10 @@ RETURN coalesce(
         ),
     false
 );
-COMMENT ON FUNCTION has_same_times IS
+COMMENT ON FUNCTION adds_no_runs IS
     'True if the definition "after" of a schedule has no run that the definition "before" lacks. A run that is only '
     'moved by a change of the days off counts as the same run, so it is caught up if its new time has passed.';
-GRANT EXECUTE ON FUNCTION has_same_times TO PUBLIC;
+GRANT EXECUTE ON FUNCTION adds_no_runs TO PUBLIC;
 
 CREATE FUNCTION sync_schedules(destination uuid, definitions jsonb) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -78,7 +78,7 @@ BEGIN
         -- below.
         WITH listed AS (
             SELECT one, one ->> 'name' AS name, known.chain IS NULL AS is_new,
-                   known.last_occurrence IS NULL OR NOT has_same_times(known.definition, one) AS may_absorb
+                   known.last_occurrence IS NULL OR NOT adds_no_runs(known.definition, one) AS may_absorb
             FROM jsonb_array_elements(definitions) AS one
             LEFT JOIN schedules AS known ON known.destination_id = destination AND known.name = one ->> 'name'
         ),
@@ -97,7 +97,7 @@ BEGIN
                   ELSE same_scope AND may_absorb AND removed.removed_at = this_transaction
               END
             ORDER BY removed.chain, same_scope DESC, listed.name = removed.name DESC,
-                     has_same_times(removed.definition, one) DESC, is_new DESC, listed.name
+                     adds_no_runs(removed.definition, one) DESC, is_new DESC, listed.name
         )
         SELECT one, name, is_new,
                coalesce(
@@ -117,7 +117,7 @@ BEGIN
             -- A definition with new times starts from now, the column's default, so that its past runs are not caught
             -- up.
             since = CASE
-                WHEN has_same_times(known.definition, excluded.definition) THEN known.since
+                WHEN adds_no_runs(known.definition, excluded.definition) THEN known.since
                 ELSE excluded.since
             END;
 
@@ -161,7 +161,7 @@ BEGIN
                 END,
                 -- A schedule that is only renamed still catches up on every run that is due.
                 since = CASE
-                    WHEN former.removed_at = this_transaction AND has_same_times(former.definition, wanted.one)
+                    WHEN former.removed_at = this_transaction AND adds_no_runs(former.definition, wanted.one)
                         THEN former.since
                     ELSE successor.since
                 END

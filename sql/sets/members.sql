@@ -13,7 +13,7 @@ BEGIN
     RETURN EXISTS (
         SELECT FROM public.export_jobs AS rebuild
         WHERE rebuild.tenant_id = member.tenant_id
-          AND rebuild.delivery_key = public.owed_key(member)
+          AND rebuild.delivery_key = public.main_delivery_key(member)
           -- `builds_anew` marks a replacement that builds new files instead of sending the kept ones.
           AND rebuild.builds_anew
           AND rebuild.created_at > member.created_at
@@ -65,11 +65,11 @@ COMMENT ON FUNCTION jobs_with_keys IS
     'because with ANY, a plan that was cached while the tenant had few jobs would read all of them.';
 GRANT EXECUTE ON FUNCTION jobs_with_keys TO PUBLIC;
 
-CREATE FUNCTION owed_key(job export_jobs) RETURNS text LANGUAGE sql STABLE
+CREATE FUNCTION main_delivery_key(job export_jobs) RETURNS text LANGUAGE sql STABLE
 RETURN coalesce((SELECT delivery_key FROM export_jobs WHERE id = (job).member_of), (job).delivery_key);
-COMMENT ON FUNCTION owed_key IS
+COMMENT ON FUNCTION main_delivery_key IS
     'Returns the delivery key under which people see a job: the key of its set for a member, and otherwise its own.';
-GRANT EXECUTE ON FUNCTION owed_key TO PUBLIC;
+GRANT EXECUTE ON FUNCTION main_delivery_key TO PUBLIC;
 
 CREATE FUNCTION jobs_of_set(of_set uuid) RETURNS TABLE (place integer, job export_jobs) LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -217,7 +217,7 @@ BEGIN
         RETURN false;
     END IF;
     RETURN NOT EXISTS (
-            SELECT FROM jobs_with_keys(sender.tenant_id, ARRAY[owed_key(sender)]) AS last
+            SELECT FROM jobs_with_keys(sender.tenant_id, ARRAY[main_delivery_key(sender)]) AS last
             WHERE status = 'Completed'
               -- If the last file has no rows of its own (in `row_files`), it is a list of the set's files. By refusing
               -- it, the partner may have refused the whole set.
@@ -245,7 +245,7 @@ COMMENT ON FUNCTION is_unconfirmed_member IS
 GRANT EXECUTE ON FUNCTION is_unconfirmed_member TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION cancel_part(job export_jobs, person text, why text, as_refusal boolean DEFAULT NULL) RETURNS void
+CREATE FUNCTION cancel_single_job(job export_jobs, person text, why text, as_refusal boolean DEFAULT NULL) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
     request uuid := gen_random_uuid();
@@ -270,11 +270,11 @@ BEGIN
         UPDATE public.export_jobs SET stop_request_id = request WHERE id = job.id;
     END IF;
 END $$;
-COMMENT ON FUNCTION cancel_part IS
+COMMENT ON FUNCTION cancel_single_job IS
     'Records a cancellation request for one job, and cancels the job if it is queued, or asks it to stop if it is '
     'running. It is used for the members of a set, the pieces of a run, and with as_refusal for a file that an '
     'approver refused. The caller must hold the job''s row lock.';
-GRANT EXECUTE ON FUNCTION cancel_part TO PUBLIC;
+GRANT EXECUTE ON FUNCTION cancel_single_job TO PUBLIC;
 
 CREATE FUNCTION cancel_members(of_job uuid, person text, why text) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
@@ -294,7 +294,7 @@ BEGIN
     ) THEN
         RETURN 'HistoryUnknown';
     END IF;
-    PERFORM public.cancel_part(member, person, why) FROM public.export_jobs AS member
+    PERFORM public.cancel_single_job(member, person, why) FROM public.export_jobs AS member
     WHERE member_of = of_set AND status IN ('Queued', 'Running') AND stop_request_id IS NULL;
     RETURN 'Done';
 END $$;

@@ -162,7 +162,7 @@ BEGIN
     END IF;
     -- A failed piece that may have arrived is not canceled. It remains an open problem, because reporting it as
     -- canceled would suggest that nothing was sent.
-    PERFORM public.cancel_part(one, person, why) FROM public.export_jobs AS one
+    PERFORM public.cancel_single_job(one, person, why) FROM public.export_jobs AS one
     WHERE piece_of = run AND stop_request_id IS NULL
       AND (status IN ('Queued', 'Running') OR (status = 'Failed' AND (public.arrival_of(one)).arrival = 'never'));
     PERFORM public.wake_set(run);

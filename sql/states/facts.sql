@@ -13,7 +13,7 @@
 -- up the partner's answers about each job. "Refused" means by the partner, except in `is_refused`, which means by an
 -- approver.
 
-CREATE FUNCTION disputed_job(tenant uuid, of_key text, keys text[]) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION contradicted_job(tenant uuid, of_key text, keys text[]) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 DECLARE
     is_set boolean := cardinality(keys) > 1;
     contradicted uuid;
@@ -47,7 +47,7 @@ BEGIN
     END IF;
     RETURN contradicted;
 END $$;
-COMMENT ON FUNCTION disputed_job IS
+COMMENT ON FUNCTION contradicted_job IS
     'Returns the job of a delivery whose recorded outcome is contradicted by evidence that no person has dismissed, or '
     'null. `keys` has the delivery''s key and those of the members of its set.';
 
@@ -160,7 +160,7 @@ BEGIN
     SELECT * INTO last_problem FROM problems WHERE tenant_id = tenant AND delivery_key = of_key AND NOT is_about_rows
     ORDER BY closed_at DESC NULLS FIRST LIMIT 1;
     keys := of_key || ARRAY(SELECT delivery_key FROM members_of(delivery.original_job_id));
-    contradicted := disputed_job(tenant, of_key, keys);
+    contradicted := contradicted_job(tenant, of_key, keys);
     lead_job := leading_job(delivery, cardinality(keys) > 1);
     -- A refused file whose rows are all being sent again needs no attention. It must not hide another file at which its
     -- set is stuck.

@@ -78,8 +78,8 @@ BEGIN ATOMIC
     WHERE failed.destination_id = destination
       AND failed.status = 'Failed'
       AND is_unsent(failed)
-      -- `owed_key` is the key of the job's set if it is a member of one, and otherwise the job's own key.
-      AND (delivery_state(failed.tenant_id, owed_key(failed))).state NOT IN (
+      -- `main_delivery_key` is the key of the job's set if it is a member of one, and otherwise the job's own key.
+      AND (delivery_state(failed.tenant_id, main_delivery_key(failed))).state NOT IN (
           'dismissed', 'rows_settled', 'rows_to_follow', 'rows_owed'
       );
 END;

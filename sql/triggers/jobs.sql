@@ -66,7 +66,7 @@ BEGIN
     -- A job takes its position in the delivery order when it is claimed. When it ends or moves to another destination,
     -- the next job may get its turn.
     IF (has_new_status AND NEW.status NOT IN ('Queued', 'Delivering')) OR NEW.destination_id <> OLD.destination_id THEN
-        PERFORM keep_order(OLD, NEW);
+        PERFORM maintain_order(OLD, NEW);
     END IF;
     IF OLD.status = 'Running' AND NEW.status = 'Delivering' THEN
         PERFORM index_identifiers_at_cutoff(NEW);

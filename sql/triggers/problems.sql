@@ -1,7 +1,7 @@
 -- Opens a problem when an event shows that a delivery needs attention.
 --
 -- A delivery has at most one open row in `problems`. The members of a set share the problem of their set, whose key
--- `owed_key` returns. sql/owed/ announces and closes problems.
+-- `main_delivery_key` returns. sql/owed/ announces and closes problems.
 
 CREATE FUNCTION open_problem() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -15,14 +15,14 @@ BEGIN
     -- A delivery that was given up ('dismissed') or has arrived gets no new problem merely because its deadline passes,
     -- or because the remaining files of its set are rejected ('set_incomplete').
     IF (NEW.type = 'job.deadline_missed' OR this_job.rejection ->> 'code' = 'set_incomplete')
-       AND state_of_file(file_facts(NEW.tenant_id, owed_key(this_job))) IN ('dismissed', 'delivered') THEN
+       AND state_of_file(file_facts(NEW.tenant_id, main_delivery_key(this_job))) IN ('dismissed', 'delivered') THEN
         RETURN NULL;
     END IF;
     -- If a problem is already open, the update locks it and sets `raised_at`, the time when something last went wrong.
     -- That keeps `close_problems` from closing it because of the state that the delivery had before this event.
     -- Clearing `is_about_rows` says that the problem concerns the file, and not only its owed rows.
     INSERT INTO problems (tenant_id, destination_id, delivery_key)
-    VALUES (NEW.tenant_id, NEW.destination_id, owed_key(this_job))
+    VALUES (NEW.tenant_id, NEW.destination_id, main_delivery_key(this_job))
     ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE
     SET raised_at = excluded.raised_at, is_about_rows = false;
     RETURN NULL;

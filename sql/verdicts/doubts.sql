@@ -50,16 +50,16 @@ COMMENT ON FUNCTION was_misread IS
 GRANT EXECUTE ON FUNCTION was_misread TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION labeled_file(job export_jobs) RETURNS bigint LANGUAGE sql IMMUTABLE
+CREATE FUNCTION file_hash_prefix(job export_jobs) RETURNS bigint LANGUAGE sql IMMUTABLE
     RETURN ('x' || encode(substr((job).expected_file_sha256, 1, 8), 'hex'))::bit(64)::bigint;
-COMMENT ON FUNCTION labeled_file IS
+COMMENT ON FUNCTION file_hash_prefix IS
     'Returns the value of `row_labels.file` for a job that has passed cutoff 2: the first eight bytes of its file''s '
     'SHA-256.';
 
 CREATE FUNCTION has_unlabeled_rows(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 DECLARE
-    file_hash bigint := labeled_file(job);
+    file_hash bigint := file_hash_prefix(job);
 BEGIN
     -- `row_batches.held` has the positions of the batch's rows that have arrived or still may.
     RETURN EXISTS (

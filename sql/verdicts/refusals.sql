@@ -10,7 +10,7 @@
 --   row instead gives it an entry in a batch of the kind 'skip'.
 -- - A dismissed problem keeps the `state` that the delivery had: 'rows_refused' for a partly accepted file, or
 --   'contradicted' for a delivered file that the partner then refused. It is stored under the job's delivery key, or
---   that of its set (owed_key).
+--   that of its set (main_delivery_key).
 -- - `answer_rows` has a part's findings about single rows, or about a group of rows that the partner names only
 --   together (`is_group`). A row is identified by a digest, which is a hash of its key, and findings_about returns all
 --   findings about it. A refusal is disputed if the partner has also accepted the row or file.
@@ -40,19 +40,20 @@ COMMENT ON FUNCTION was_returned IS
     'True if the bank has returned a row that was sent with this batch. Such a row does not become due again when its '
     'values change.';
 
-CREATE FUNCTION refusals_written_off_at(of_job uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION refusals_written_off_until(of_job uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
         -- A dismissal covers what had gone wrong when the problem was last raised, so that time is the limit.
         SELECT max(problem.raised_at)
         FROM export_jobs AS job,
              LATERAL (
-                 SELECT * FROM problems WHERE tenant_id = job.tenant_id AND delivery_key = owed_key(job) OFFSET 0
+                 SELECT * FROM problems
+                 WHERE tenant_id = job.tenant_id AND delivery_key = main_delivery_key(job) OFFSET 0
              ) AS problem
         WHERE job.id = of_job AND closed_as = 'dismissed' AND state = 'rows_refused'
     );
 END $$;
-COMMENT ON FUNCTION refusals_written_off_at IS
+COMMENT ON FUNCTION refusals_written_off_until IS
     'Returns the time up to which a person has written off a job''s refused rows, or null if there was no such '
     'write-off.';
 
@@ -66,7 +67,8 @@ BEGIN
         SELECT FROM job_answers AS verdict
         JOIN export_jobs AS job ON job.id = verdict.job_id,
             LATERAL (
-                SELECT * FROM problems WHERE tenant_id = job.tenant_id AND delivery_key = owed_key(job) OFFSET 0
+                SELECT * FROM problems
+                WHERE tenant_id = job.tenant_id AND delivery_key = main_delivery_key(job) OFFSET 0
             ) AS problem
         WHERE verdict.job_id = of_job
           AND problem.closed_as = 'dismissed'
@@ -89,7 +91,7 @@ GRANT EXECUTE ON FUNCTION refusals_are_written_off TO waybill_api;
 
 CREATE FUNCTION written_off_parts(of_job uuid) RETURNS bigint[] LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    written_off_until timestamptz := refusals_written_off_at(of_job);
+    written_off_until timestamptz := refusals_written_off_until(of_job);
 BEGIN
     RETURN (
         -- `refused_at` is since when a part refuses rows of its job. It is null for parts from before version 0.4.0.

@@ -1,5 +1,5 @@
 //! Configuration: a TOML file, overridden by the environment. Beside the options of commands, only this module and
-//! `variables` read the environment for settings.
+//! `variables` read Waybill's own variables.
 //!
 //! Every value has a safe default but the database's address. Passwords are never written in the file: they come from
 //! the environment (`WAYBILL_PASSWORD_WORKER` and so on) or from PostgreSQL's own password file.

@@ -124,7 +124,7 @@ pub async fn queued_beside(pool: &Pool, job: Uuid) -> Result<u64, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::queued_beside
            SELECT count(*) AS "count!" FROM export_jobs AS own JOIN export_jobs AS other USING (destination_id)
-           WHERE own.id = $1 AND other.status = 'Queued' AND other.member_of IS NULL AND other.delivery_key <> owed_key(own)"#,
+           WHERE own.id = $1 AND other.status = 'Queued' AND other.member_of IS NULL AND other.delivery_key <> main_delivery_key(own)"#,
         job
     );
     run!(pool, "queued_beside", query.fetch_one).map(i64::unsigned_abs)

@@ -11,7 +11,7 @@ use waybill_store::Timestamp;
 
 use crate::visit::Visit;
 
-/// Finds what is formatted specially in a sentence: a time, a job's id, code, or a command that becomes a button.
+/// Finds what is formatted specially in a sentence: a time, a job's id, code, or a command that becomes a link.
 /// A backtick with [`waybill_rules::shown::LITERAL_MARK`] after it begins no code.
 #[expect(clippy::unwrap_used, reason = "a constant, which every page uses")]
 static SPECIAL: LazyLock<Regex> = LazyLock::new(|| {

@@ -72,7 +72,7 @@ pub async fn decide_balanced(
 ) -> Result<u64, OperationError> {
     let mut all = 0;
     for record in active_ledgers_of(pool, tenant, destination, None).await? {
-        while let some @ 1.. = decisions::decide_balanced_rows(pool, record.id, sends, by, reason).await? {
+        while let some @ 1.. = decisions::decide_about_missed_rows(pool, record.id, sends, by, reason).await? {
             all += u64::from(some.unsigned_abs());
         }
     }

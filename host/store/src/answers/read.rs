@@ -375,14 +375,14 @@ impl UnmatchedRecords {
     /// Reads the latest record about each of these rows in each of these jobs.
     pub async fn read(pool: &Pool, jobs: &[Uuid], digests: &[Uuid]) -> Result<Self, StoreError> {
         let query = sqlx::query!(
-            r#"-- store::unmatched_records
+            r#"-- store::unmatched_findings
                SELECT job AS "job!", digest, described AS "described!: Json<UnmatchedRecord>"
-               FROM (SELECT DISTINCT unnest($1::uuid[]) AS job) AS asked, unmatched_records(job)
+               FROM (SELECT DISTINCT unnest($1::uuid[]) AS job) AS asked, unmatched_findings(job)
                WHERE digest IS NULL OR digest IN (SELECT unnest($2::uuid[])) ORDER BY seen_at"#,
             jobs,
             digests
         );
-        let rows = run!(pool, "unmatched_records", query.fetch_all)?;
+        let rows = run!(pool, "unmatched_findings", query.fetch_all)?;
         Ok(Self(rows.into_iter().map(|row| ((row.job, row.digest), row.described.0)).collect()))
     }
 

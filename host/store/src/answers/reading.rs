@@ -276,11 +276,11 @@ pub async fn shorter_answers(pool: &Pool, answer: Uuid) -> Result<Vec<ShorterAns
 /// Dismisses the answer `incomplete`, whose content the caller has found to be a prefix of `whole`.
 pub async fn retire_incomplete(pool: &Pool, incomplete: Uuid, whole: Uuid) -> Result<(), StoreError> {
     let query = sqlx::query!(
-        "-- store::retire_incomplete_answer
-         SELECT FROM retire_incomplete_answer($1, $2, $3)",
+        "-- store::dismiss_incomplete_answer
+         SELECT FROM dismiss_incomplete_answer($1, $2, $3)",
         incomplete,
         whole,
         "The partner was still writing it, and the whole file has been read since."
     );
-    run!(pool, "retire_incomplete_answer", query.execute).map(drop)
+    run!(pool, "dismiss_incomplete_answer", query.execute).map(drop)
 }

@@ -105,7 +105,7 @@ pub async fn files_of_last_set(
            SELECT kept.name, kept.member AS "member!", last.delivery_key
            FROM (SELECT coalesce(replaces_job_id, id) AS id, delivery_key FROM export_jobs AS one
                  WHERE destination_id = $1 AND member_of IS NULL
-                   AND delivery_key <> (SELECT owed_key(own) FROM export_jobs AS own WHERE id = $2)
+                   AND delivery_key <> (SELECT main_delivery_key(own) FROM export_jobs AS own WHERE id = $2)
                    AND (delivery_authorized_at IS NOT NULL OR set_has_begun(coalesce(replaces_job_id, id)))
                    AND (resends IS NULL OR set_of(one) IS NOT NULL)
                    AND (SELECT member FROM kept_files WHERE job_id = one.id) IS NOT NULL

@@ -26,7 +26,7 @@ pub async fn read(pool: &Pool, job: Uuid) -> Result<StoredFacts, StoreError> {
     let query = sqlx::query_as!(
         StoredFacts,
         r#"-- store::delivery_facts
-           SELECT delivery_facts(job.tenant_id, owed_key(job)) AS "file!: Json<FileFacts>",
+           SELECT delivery_facts(job.tenant_id, main_delivery_key(job)) AS "file!: Json<FileFacts>",
                   contradicted_failures(job.tenant_id, job.delivery_key) AS "contradicted!",
                   ARRAY(SELECT id FROM export_jobs AS one
                         WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND purged_at IS NULL

@@ -268,7 +268,7 @@ pub async fn send_unconfirmed_again(pool: &Pool, job: Uuid, by: &str, reason: &s
 }
 
 /// Sends or writes off some of the rows that only a balance has found, and returns how many.
-pub async fn decide_balanced_rows(
+pub async fn decide_about_missed_rows(
     pool: &Pool,
     record: i32,
     sends: bool,
@@ -276,14 +276,14 @@ pub async fn decide_balanced_rows(
     reason: &str,
 ) -> Result<i32, StoreError> {
     let query = sqlx::query_scalar!(
-        r#"-- store::decide_balanced_rows
-           SELECT decide_balanced_rows($1, $2, $3, $4) AS "answer!""#,
+        r#"-- store::decide_about_missed_rows
+           SELECT decide_about_missed_rows($1, $2, $3, $4) AS "answer!""#,
         record,
         sends,
         by,
         reason
     );
-    run!(pool, "decide_balanced_rows", query.fetch_one)
+    run!(pool, "decide_about_missed_rows", query.fetch_one)
 }
 
 /// Those of these rows that are owed, but wait for a person to send them because they are late, unsure or on hold.

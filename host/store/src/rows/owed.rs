@@ -173,7 +173,7 @@ pub async fn notes(pool: &Pool) -> Result<Vec<RowNote>, StoreError> {
         RowNote,
         r#"-- store::row_notes
            SELECT kind AS "check!", id AS destination, name AS "destination_name!", coalesce(why, subject) AS "detail!"
-           FROM row_findings() JOIN destinations ON id = destination"#
+           FROM doctor_notes_on_rows() JOIN destinations ON id = destination"#
     );
     run!(pool, "row_notes", query.fetch_all)
 }
