@@ -32,6 +32,7 @@ BEGIN
     ELSIF public.cancel_members(of_job, person, why) = 'HistoryUnknown' THEN
         RETURN false;
     END IF;
+    -- The argument true (as_refusal) records the cancellation as an approver's refusal.
     PERFORM public.cancel_single_job(this_job, person, why, true);
     RETURN true;
 END $$;

@@ -6,9 +6,13 @@
 -- The triggers, whose names begin with `hold_`, skip a write instead of raising an error. Other statements thus need no
 -- condition of their own for recovery mode. `standing_orders` has each destination's settings for automatic retry. The
 -- newest row applies, and its `times` is the number of retries, or 0 if they are turned off.
+--
+-- history_is_known(NULL, ..., true) is false for a table row whose later changes a restore or failover may have lost.
+-- NULL says that the row is not a job, and the last argument (as_proof) then has no effect.
 
 CREATE FUNCTION job_in_recovery_mode(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
+    -- as_proof is false, because any acceptance of the loss ends recovery mode, even one that may have lost fences.
     RETURN NOT public.history_is_known(job.id, job.known_system, job.known_timeline, false);
 END $$;
 COMMENT ON FUNCTION job_in_recovery_mode IS

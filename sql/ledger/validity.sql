@@ -9,6 +9,9 @@
 --
 -- A retired ledger is not used, and one with send = "all" filters out no rows, so neither makes jobs wait. A
 -- destination has a version for each change of its settings, and `in_force_since` marks the active one.
+--
+-- history_is_known(NULL, ..., true) is false for a table row whose later changes a restore or failover may have lost.
+-- NULL says that the row is not a job, and the last argument (as_proof) then has no effect.
 
 CREATE FUNCTION why_rows_wait(destination uuid) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

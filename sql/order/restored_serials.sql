@@ -7,6 +7,9 @@
 --
 -- `known_system` and `known_timeline` identify the database in which a row was written. history_is_known is false for
 -- them if a restore or failover may have lost commits since.
+--
+-- history_is_known(NULL, ..., true) is false for a table row whose later changes a restore or failover may have lost.
+-- NULL says that the row is not a job, and the last argument (as_proof) then has no effect.
 
 CREATE FUNCTION serial_needs_confirmation(destination uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN

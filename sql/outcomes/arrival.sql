@@ -27,6 +27,8 @@ BEGIN
                       OR event.detail @> '{"proof": {"code": "temporary_taken"}}'
                   )
             ) THEN 'temporary_taken'
+            -- The argument true (as_proof) asks whether a missing publish fence still proves that nothing was
+            -- published.
             WHEN NOT public.history_is_known(job.id, job.known_system, job.known_timeline, true) THEN 'history_lost'
             WHEN job.status = 'Completed' THEN 'stated'
             WHEN job.status IN ('Delivering', 'OutcomeUnknown') THEN 'unsettled'
@@ -113,6 +115,7 @@ BEGIN ATOMIC
               job.attempt_id IS NOT NULL
               AND (
                   job.publish_intended_at IS NOT NULL
+                  -- With as_proof true, this finds a job whose publish fence a restore may have lost.
                   OR NOT history_is_known(job.id, job.known_system, job.known_timeline, true)
               )
               -- An attempt publishes at most once, so it is over if the server has refused that request.

@@ -346,6 +346,7 @@ BEGIN
             )
         );
         IF incident.tenant_id IS NOT NULL THEN
+            -- The argument true (has_ended) includes the closed problems.
             summary := summary || incident_files(incident.id, true);
         END IF;
         PERFORM announce_incident('incident.closed', incident, summary);
@@ -394,6 +395,7 @@ BEGIN
                 summary := summary || incident_approvals(incident.id);
             END IF;
         ELSE
+            -- The argument false (has_ended) leaves out the closed problems.
             summary := incident_files(incident.id, false) || jsonb_build_object('state', incident.state);
         END IF;
         -- The incident is empty if its last problem was dismissed, or its last file approved, just now.

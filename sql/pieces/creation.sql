@@ -156,6 +156,7 @@ BEGIN
     ORDER BY id
     FOR NO KEY UPDATE;
     SELECT * INTO STRICT run_batch FROM row_batches WHERE job_id = of_job AND attempt_id = attempt;
+    -- The argument false (is_resend) says that the pieces are not resends of an earlier file.
     IF obstacle_of_rows(run_batch.id, int4multirange(positions), false) IS NOT NULL THEN
         RETURN 'RowsMovedOn';
     END IF;

@@ -1,8 +1,9 @@
 -- The progress of a run, which is a job that is divided into pieces. The run's own job sends no file. It waits in the
 -- queue for its pieces, and becomes Completed only when the partner has all of them.
 --
--- status_of_piece (sql/sets/pieces.sql) explains the statuses of a piece. The rows of a postponed piece are owed again,
--- and the run builds again to put them into new pieces.
+-- status_of_piece (sql/sets/pieces.sql) explains the statuses of a piece. A piece is 'postponed' if it did not arrive
+-- for a temporary reason, such as a busy API. Its rows are owed again, and the run builds again to put them into new
+-- pieces. A piece is 'unsent' if it has ended without being sent, because it was given up, replaced or too late.
 --
 -- A run is identified by its original job, to which `piece_of` of its pieces refers. creation.sql explains the run's
 -- columns of `deliveries`. Each piece has its own batch in the ledger (`row_batches`), whose rows are in `row_entries`.
@@ -237,6 +238,8 @@ DECLARE
     pieces jsonb;
 BEGIN
     SELECT of_delivery.state, of_delivery.job INTO state, job FROM delivery_state(tenant, key) AS of_delivery;
+    -- `unread_results` has the delivered jobs whose import may have failed, because the API's result is missing or
+    -- unreadable, or says that the import failed halfway.
     IF state = 'delivered'
        AND EXISTS (
            SELECT FROM unread_results
@@ -255,6 +258,8 @@ BEGIN
     -- sql/states/codes.sql explains the states. A piece that needs attention gives its state to the run. Otherwise the
     -- pieces matter only if the run itself looks finished. It is then shown as given up ('dismissed') if a piece is
     -- unsent, or if a person has given up a piece whose outcome was contradicted.
+    -- 'rows_settled' means that the rows arrived in other files, or were written off or withdrawn. 'rows_to_follow'
+    -- means that rows are still owed, and a later file will include them.
     state := CASE
         WHEN pieces -> 'problems' <> '[]' THEN pieces #>> '{problems,0,state}'
         WHEN state NOT IN ('delivered', 'rows_settled') THEN state

@@ -68,6 +68,7 @@ BEGIN
         RETURN;
     END IF;
     -- `row_files` says which of the ledger's rows are in a file. A resend must not repeat an older version of a row.
+    -- The argument true (is_resend) asks for that check.
     SELECT 'Outdated', one.id INTO outcome, about
     FROM unnest(sent) AS one JOIN kept_files AS kept ON kept.job_id = one.id JOIN row_files USING (upload_id)
     WHERE obstacle_of_rows(batch_id, positions, true) = 'outdated' LIMIT 1;

@@ -319,6 +319,7 @@ BEGIN
     IF job.status IS DISTINCT FROM existing.status THEN
         -- The triggers are disabled, so the event is written and the ledger updated here.
         PERFORM announce_state(job);
+        -- The argument false (may_owe_again) keeps the batch open, so that none of its rows becomes owed again yet.
         PERFORM review_row_batch(batch_id, false) FROM rows_in_file_of(job);
     END IF;
 END $$;

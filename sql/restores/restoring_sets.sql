@@ -43,6 +43,7 @@ BEGIN
     LOOP
         -- The triggers on jobs are disabled during a recovery, so the event is written and the ledger updated here.
         PERFORM announce_state(delivered);
+        -- The argument false (may_owe_again) keeps the batch open, so that none of its rows becomes owed again yet.
         PERFORM review_row_batch(batch_id, false) FROM rows_in_file_of(delivered);
     END LOOP;
 END $$;

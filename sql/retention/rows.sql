@@ -141,6 +141,7 @@ BEGIN
             RETURN;
         END IF;
         -- The stored `is_open` may be out of date. The batch's final status is stored while its entries still exist.
+        -- The argument true (may_owe_again) lets a batch close, and makes its rows owed again if they did not arrive.
         PERFORM review_row_batch(id, true) FROM row_batches WHERE id = of_batch AND is_open;
     END IF;
     SELECT count(*) FILTER (WHERE NOT stays), count(*) FILTER (WHERE is_still_read),

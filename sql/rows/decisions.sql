@@ -92,6 +92,7 @@ BEGIN
         SELECT * FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) ORDER BY record_id, id
     LOOP
         PERFORM FROM row_records WHERE id = batch.record_id FOR NO KEY UPDATE;
+        -- The argument true (may_owe_again) lets a batch close, and makes its rows owed again if they did not arrive.
         PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = batch.record_id AND is_open;
         -- The owed rows must be up to date first. Returning 1 makes the caller call again.
         IF update_owed_rows(batch.record_id) THEN

@@ -175,6 +175,7 @@ CREATE FUNCTION reopen_rows(tenant uuid, destination uuid, of_key text) RETURNS 
 BEGIN
     PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
     IF FOUND THEN
+        -- The argument false (may_owe_again) keeps the batch open, so that none of its rows becomes owed again yet.
         PERFORM review_row_batch(batch_id, false)
         FROM export_jobs AS job, rows_in_file_of(job)
         WHERE job.tenant_id = tenant AND job.delivery_key = of_key;

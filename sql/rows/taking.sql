@@ -11,6 +11,9 @@
 -- The rule `send` says which rows are due: each row once ('once'), again when its values change ('changes'), or every
 -- row in every file ('all'). These columns of a batch are used here:
 -- - `held` has the positions of its rows that have arrived or still may, and `is_open` means that this is not settled.
+--   `held` starts as every position, also those of rows that are never taken. So it is not empty during the build,
+--   unless the batch has been abandoned. It is unrelated to the reason 'held' below.
+-- - `is_whole` means that it is a file's batch that has read its whole query, and repeats no earlier file.
 -- - `began_at` is just before the query's snapshot, and `built_at` is when the batch was finished.
 -- - `since` is the :delivered_until that its query got, and `covers_until` is the time to which the watermark moves
 --   once the batch has arrived. If that is null, the batch does not move the watermark.
@@ -70,7 +73,8 @@ BEGIN
         WHERE destination_id = destination AND retired_at IS NULL AND query_runs ? query
         ORDER BY id
     LOOP
-        -- Rows of earlier files that did not arrive become owed again first, so that this build can take them.
+        -- Rows of earlier files that did not arrive become owed again first, so that this build can take them. The
+        -- argument true (may_owe_again) allows that. update_owed_rows returns true if it has more steps to do.
         PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = ledger.id AND is_open;
         IF update_owed_rows(ledger.id) THEN
             RETURN '"Again"';
@@ -199,6 +203,7 @@ DECLARE
 BEGIN
     RETURN ARRAY(
         SELECT CASE
+            -- Here 'held' means blocked for any reason (see the header), and not only put on hold by a person.
             WHEN (SELECT owed_row_is_blocked(owed_row, one.digest) FROM row_debts AS owed_row WHERE key = one.key)
                 THEN 'held'
             WHEN latest.batch_id IS NULL THEN 'new'
@@ -323,8 +328,14 @@ BEGIN
         ) AS seen
         WHERE id = seen.batch_id AND id = ANY (unsettled);
     END IF;
-    -- The first builds after a restore read the rows that may have changed in the time that was lost. Nobody knows
-    -- which version of them the partner has. Clearing the stored digest makes them count as changed.
+    -- A restore may have lost the record of files that were sent after the backup. For a row that was last recorded
+    -- before the restore, the partner may therefore have other values than the ledger says. Clearing the stored digest
+    -- makes such a row count as changed when it is offered, so that its present values are sent.
+    --
+    -- The clearing stops once one batch of this scope, begun after the restore, has read its whole query as of a time
+    -- after the loss. That batch was offered the rows that changed in the lost time. Its time is the earliest of its
+    -- period's end, the source's time and its own start. was_lost_since is true if publishes after that time may be
+    -- lost, as for a build that catches up on an old period.
     IF last_before_restore IS NOT NULL
        AND NOT EXISTS (
            SELECT FROM row_batches
@@ -416,7 +427,7 @@ BEGIN
         -- blocked or past max_rows are recorded as owed, for a later file.
         --
         -- A row may already have a current entry in another batch, for example with older values. That entry must stop
-        -- being current before the new one is inserted. `was_passed` marks the batches to which this happened.
+        -- being current before the new one is inserted. `was_passed` marks the batches with such a superseded entry.
         SELECT array_agg(place) FILTER (WHERE fits), array_agg(key) FILTER (WHERE fits AND holder IS NOT NULL),
                array_agg(DISTINCT holder) FILTER (WHERE fits AND holder IS NOT NULL),
                count(*) FILTER (WHERE verdict = 'defer'), array_agg(place) FILTER (WHERE NOT fits)
@@ -433,6 +444,7 @@ BEGIN
             FROM classify_offered_rows(this_batch, keys, digests)
             WHERE verdict IS NOT NULL AND (verdict = 'hold' OR key NOT IN (SELECT unnest(beyond_lookback)))
         ) AS classified;
+        -- The argument true (surplus) says that these rows are left for a later file, and are not part of this one.
         PERFORM add_owed_rows(this_batch, array_agg(keys[place]), array_agg(digests[place]), 'due', true)
         FROM unnest(owed_places) AS place
         HAVING count(*) > 0;
@@ -559,6 +571,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 BEGIN
     PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
     UPDATE row_batches SET expires_at = '-infinity' WHERE id = of_batch AND kind = 'skip' AND built_at IS NULL;
+    -- The argument true (may_owe_again) lets the review close the batch.
     PERFORM review_row_batch(of_batch, true) WHERE FOUND;
 END $$;
 COMMENT ON FUNCTION abandon_skip IS 'Undoes a skip that has failed, without waiting until it expires.';

@@ -15,6 +15,9 @@
 --
 -- A destination's active version is the row of `destination_versions` that has `in_force_since`, and its `query_digest`
 -- identifies its queries.
+--
+-- history_is_known(NULL, ..., true) is false for a table row whose later changes a restore or failover may have lost.
+-- NULL says that the row is not a job, and the last argument (as_proof) then has no effect.
 
 CREATE FUNCTION adds_no_runs(before jsonb, after jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE

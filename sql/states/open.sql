@@ -4,6 +4,9 @@
 -- for which no job was created, and its state is 'missing'.
 --
 -- codes.sql explains the states. To announce a problem is to write the event that tells people about it.
+--
+-- history_is_known(NULL, ..., true) is false for a table row whose later changes a restore or failover may have lost.
+-- NULL says that the row is not a job, and the last argument (as_proof) then has no effect.
 
 CREATE VIEW open_problems AS
 SELECT problem.id, problem.tenant_id, coalesce(job.destination_id, problem.destination_id) AS destination_id,
