@@ -112,7 +112,7 @@ async fn download(
     awaited: &AwaitedResult,
     route: &str,
 ) -> Result<Result<(SpoolFile, Vec<i64>), NoResult>, RoundError> {
-    // // At another server, the same id would refer to a different import.
+    // At another server, the same id would refer to a different import.
     if let Some(server) = awaited.server.as_ref().filter(|server| !visit.served.destination.sees(server)) {
         return Ok(Err(NoResult::Unusable(format!(
             "the file was sent to {server}, but the destination's address has changed since"

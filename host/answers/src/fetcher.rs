@@ -95,7 +95,7 @@ impl AnswerFetcher {
         };
         let last_download = memory.last_download.take();
         self.memories.put_back(round.destination, memory);
-        // // Even if fetching failed, read what it stored before the failure.
+        // Even if fetching failed, read what it stored before the failure.
         let read = reading::read_stored(&visit, last_download.as_ref()).await;
         match (fetched, read) {
             (Err(error), _) | (_, Err(error)) => Some(error.to_string()),

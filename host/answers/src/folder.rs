@@ -82,7 +82,7 @@ fn unchanged_for(visit: &Visit<'_>, file: &Entry) -> Duration {
 async fn fetch_over(visit: &Visit<'_>, session: &Session, memory: &mut FolderMemory) -> Result<bool, RoundError> {
     let old = memory.old_names(visit.round.was_requested);
     let (files, mut result) = list(visit, session, &old).await?;
-    // // A file that the listing skips as old may have been rewritten, so only a full listing proves that we have all.
+    // A file that the listing skips as old may have been rewritten, so only a full listing proves that we have all.
     let mut has_all = old.is_empty();
     drop(old);
     let new = fetching::note_listing(visit.pool, visit.round, &visit.rules.digest, &files).await?;
@@ -92,7 +92,7 @@ async fn fetch_over(visit: &Visit<'_>, session: &Session, memory: &mut FolderMem
         memory.note_old(&files);
     }
     let (began, mut has_fetched) = (Instant::now(), false);
-    // // `order` gives each answer its own time, so that they keep the order of the partner's modification times.
+    // `order` gives each answer its own time, so that they keep the order of the partner's modification times.
     for (file, order) in new_files.into_iter().zip(0..) {
         let wait = unchanged_for(visit, file).saturating_sub(memory.unchanged_since(file).elapsed());
         if wait > UNCHANGED_FOR || (has_fetched && began.elapsed() > LONGEST_ROUND) {
@@ -116,7 +116,7 @@ async fn fetch_over(visit: &Visit<'_>, session: &Session, memory: &mut FolderMem
                 memory.last_download = Some((content.upload, fetched));
                 Some(content)
             }
-            // // One file that cannot be downloaded must not block the others.
+            // One file that cannot be downloaded must not block the others.
             Err(error @ RoundError::Download { .. }) if session.is_usable() => {
                 result = result.and(Err(error));
                 continue;
@@ -146,7 +146,7 @@ async fn download(visit: &Visit<'_>, session: &Session, file: &Entry) -> Result<
     let before = session.stat(&file.name).await.map_err(failed)?;
     match &before {
         Found::Absent => return Ok(Download::Changing),
-        // // If the kinds differ, the listing showed a link and `stat` shows its target, so they cannot be compared.
+        // If the kinds differ, the listing showed a link and `stat` shows its target, so they cannot be compared.
         Found::Present(found) if found.kind == file.kind && !is_as_listed(found) => return Ok(Download::Changing),
         Found::Present(_) | Found::NotVisible { .. } | Found::Unknown { .. } => {}
     }
@@ -159,7 +159,7 @@ async fn download(visit: &Visit<'_>, session: &Session, file: &Entry) -> Result<
     let (sent, written) = tokio::join!(sending, write_blocks(visit, most_bytes, arriving));
     let Some(draft) = written? else { return Ok(Download::TooLarge) };
     sent.map_err(failed)?;
-    // // Discard the copy only if the file is still there and has changed. Some servers remove a file once it has been
+    // Discard the copy only if the file is still there and has changed. Some servers remove a file once it has been
     // read, and then this copy is the only one.
     if matches!(session.stat(&file.name).await, Ok(after @ Found::Present(_)) if after != before) {
         return Ok(Download::Changing);

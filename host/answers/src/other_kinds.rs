@@ -72,7 +72,7 @@ pub(crate) async fn search(
 
 fn words_in(text: &str) -> Vec<String> {
     let between = |marks: &'static str| text.split(move |one: char| one.is_control() || marks.contains(one));
-    // // A key may contain a character that is a separator only in another format. So the text is also split by each
+    // A key may contain a character that is a separator only in another format. So the text is also split by each
     // format's own separators.
     let values = [SEPARATORS, "<>", "\"", "'", "*~", ",", ";", "|"].into_iter().flat_map(between);
     let words = values.flat_map(|value| value.split([' ', '/']).chain([value.trim()]));

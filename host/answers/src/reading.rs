@@ -106,7 +106,7 @@ async fn read_one(
         },
     };
     if reading::finish(visit.pool, reading, &end).await? {
-        // // Log only the id. An answer's name may contain the value that identifies a piece, which is content.
+        // Log only the id. An answer's name may contain the value that identifies a piece, which is content.
         let (destination, answer) = (visit.round.destination, answer.id);
         match &end {
             ReadingEnd::Read { .. } => tracing::info!(%destination, %answer, "an answer was read"),
@@ -223,7 +223,7 @@ async fn read_file(
             {
                 return Ok((ReadingEnd::Unreadable { why }, false));
             }
-            // // An answer without findings gets an implied one, so that it is matched or needs attention. The
+            // An answer without findings gets an implied one, so that it is matched or needs attention. The
             // exception is a reader that expects only refusals or returns, where an answer about no delivery is normal.
             if is_answer
                 && !has_findings

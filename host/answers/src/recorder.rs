@@ -161,7 +161,7 @@ impl<'a> Recorder<'a> {
             match kind {
                 RecordKind::Statement => matched.push(finding),
                 RecordKind::Entry(entry) if !entry.names_row() => {
-                    // // For an entry that is not marked as a return, the reader reports its id and then its free text.
+                    // For an entry that is not marked as a return, the reader reports its id and then its free text.
                     // The text often repeats the id, which must not produce a second finding.
                     let named = named_before.take();
                     let suspected = self.match_clues(&finding, &entry, &by_clue);
@@ -269,7 +269,7 @@ impl<'a> Recorder<'a> {
         }
         let comparison = (!finding.is_notice).then(|| describe_comparison(entry, payments.first(), None));
         finding.reason = with_comparison(finding.reason, comparison);
-        // // Without a ledger, a return can be matched only by the file that it quotes, which the database does.
+        // Without a ledger, a return can be matched only by the file that it quotes, which the database does.
         if self.visit.rules.query.is_none() && entry.kind == EntryKind::Returned {
             return Some(RecordedFinding { why_untied: None, ..finding });
         }
@@ -286,7 +286,7 @@ impl<'a> Recorder<'a> {
             other => *other != RecordKind::Skipped,
         };
         let counted = match subject {
-            // // If the builder merges or splits rows, the partner's total and its count of accepted rows rightly
+            // If the builder merges or splits rows, the partner's total and its count of accepted rows rightly
             // differ from ours, so they are not kept.
             Subject::Total(rows) | Subject::Count(rows) if !self.visit.served.bundle.manifest.merges_rows() => {
                 Some(rows)
@@ -310,7 +310,7 @@ impl<'a> Recorder<'a> {
             Subject::Group(word) => ("group", Some(self.secret.key([GROUP_MARK, word.as_str()])), Some(vec![word])),
         };
         let named = self.named.filter(|_| delivery.is_none());
-        // // The key of a row that is simply accepted is not stored. Nobody needs it, and it may be personal data.
+        // The key of a row that is simply accepted is not stored. Nobody needs it, and it may be personal data.
         let is_shown = is_notice || result != AnswerResult::Accepted || kind == RecordKind::Skipped;
         let recorded = RecordedFinding {
             number: 0,

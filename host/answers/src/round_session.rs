@@ -33,7 +33,7 @@ impl RoundSession {
                 // Some servers reject a login because too many sessions are open, although the credential is valid.
                 let hit_session_limit = matches!(error, ConnectError::Credential { .. })
                     && store::detect_session_limit(visit.pool, &login).await?;
-                // // Stop logging in until a person has fixed the problem, because further attempts could get the
+                // Stop logging in until a person has fixed the problem, because further attempts could get the
                 // account locked.
                 if error.needs_attention() && !hit_session_limit {
                     store::mark_attention(visit.pool, destination, &error.to_string()).await?;

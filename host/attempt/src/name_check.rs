@@ -2,6 +2,11 @@
 //!
 //! This happens before the authorization to send (cutoff 2), and again after it. For a replacement, it also checks
 //! whether the file of an earlier attempt has arrived.
+//!
+//! What the partner says about an earlier file is an [`Acceptance`]. `Tied` means that the partner has accepted that
+//! very attempt or its content, and not merely something with the same delivery key. It is also used here when an
+//! answer or the API shows that the partner has the file. A "receipt" in this file is the partner's confirmation that a
+//! file was received, which says nothing about its rows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,6 +102,7 @@ pub(super) async fn check(
     // Each earlier file leads to a decision, and the most cautious one wins.
     let decision =
         earlier.iter().map(|(file, said)| decide(file.as_ref(), *said)).max_by_key(|decision| match decision {
+            // `GoOver` sends too, and overwrites the file under the final name.
             SendDecision::Go | SendDecision::GoOver => 0,
             SendDecision::FinalNameOccupied => 1,
             SendDecision::CannotTell => 2,
@@ -118,11 +124,14 @@ async fn earlier_files(
     if context.job.replacement.is_none() {
         return Ok(files);
     }
+    // `false` asks for all attempts whose file may have arrived, and not only those whose publish may still take
+    // effect.
     for earlier in record.earlier_arrivals(false).await.map_err(|error| error.to_string())? {
         let Some(expected) = &earlier.expected else { continue };
         let acceptance = acceptance_of(context, record, session, history, &earlier, expected).await?;
         files.push((Some(expected.clone()), acceptance));
     }
+    // Such an API reports on an upload only under the id that it gave to it, so each earlier upload is looked up.
     if context.bundle.manifest.api().is_some_and(ApiTerms::asks_by_id) {
         for ids in record.uncommitted_uploads().await.map_err(|error| error.why)? {
             let look = session.clone().with_fields(ids).observe(final_name, 0).await;
@@ -149,6 +158,8 @@ async fn acceptance_of(
     let contract = &context.bundle.manifest.contract;
     let recorded = Recorded::of(earlier, contract, &context.destination.digests.contract);
     let names = Arc::new(recorded_names(earlier, &recorded, expected));
+    // The verdict of the partner's answers comes in the form of an acknowledgment, so that both can be weighed
+    // together.
     let answer = record.answer_to(earlier).await.map_err(|error| error.why)?;
     // The partner has acted on rows of that file, whatever another of its files says. They must not arrive twice.
     if answer.as_ref().is_some_and(|answer| answer.proves_arrival() && !answer.is_only_a_receipt()) {
@@ -172,8 +183,11 @@ async fn acceptance_of(
     if let Some(why) = findings.unread {
         return Err(why);
     }
+    // `said` has the acknowledgments that count as evidence, and `doubtful` those that may be about another delivery.
     findings.said.extend(answer.filter(|answer| !is_overruled(earlier, answer)));
     findings.said.extend(removed_trigger(session, earlier, &recorded).await?);
+    // `compare::acceptance` reads only `expected`, `key`, `attempt`, `others` and `attempts_past_the_fence`. The other
+    // fields only fill the struct. In particular, `NeverSent` does not claim that the earlier file was never sent.
     let on_record = OnRecord {
         expected,
         key: &names.key,
@@ -187,6 +201,8 @@ async fn acceptance_of(
         looked_after: Duration::MAX,
         looked_since_answer: Duration::ZERO,
     };
+    // `is_of_the_delivery` is false for a refusal, a report of a duplicate, or an acceptance of other content. If only
+    // a doubtful acknowledgment accepts the file, the partner may have it, so the result is an error.
     let doubtful = findings.doubtful.iter().find(|one| compare::acceptance(&on_record, &[one]).is_of_the_delivery());
     match (compare::acceptance(&on_record, &findings.said.iter().collect::<Vec<_>>()), doubtful) {
         (acceptance, Some(answer)) if !acceptance.is_of_the_delivery() => Err(format!(
@@ -201,6 +217,7 @@ async fn acceptance_of(
 /// True if a person has overruled this acknowledgment: it only confirms receipt, and they knew of it when they recorded
 /// that the partner does not have the file.
 fn is_overruled(earlier: &AttemptOnRecord, answer: &Acknowledged) -> bool {
+    // `weighed` is the number of evidence entries that existed when a person last recorded the outcome.
     let mut weighed = earlier.evidence.iter().take(earlier.weighed).filter_map(Evidence::look);
     earlier.status == Status::Failed
         && answer.is_only_a_receipt()

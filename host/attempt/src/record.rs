@@ -347,7 +347,9 @@ pub enum ReleaseReason {
     LookFailed {
         why: String,
     },
-    /// The job is not at fault: the tenant's database or the spool was unavailable.
+    /// The job is not at fault, and the attempt cannot go on. For example, the tenant's database or the spool was
+    /// unavailable, an earlier attempt's acknowledgments were unreadable, or a file vanished when the host read it.
+    /// `remedy` says what has to happen next.
     Host {
         why: String,
         remedy: Remedy,

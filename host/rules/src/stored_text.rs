@@ -3,9 +3,11 @@
 //! Databases and journals of earlier releases have these messages without a code, so **no phrase here may change**. The writer
 //! and the reader of a message both take its phrase from here. A new decision needs a type or a code instead.
 
-/// Followed by `(KIND): "MESSAGE"`. Like the next two, it introduces a plugin's own text, which may quote a row.
+/// Followed by `(KIND): "MESSAGE"`. It introduces a plugin's own text, which may quote a row.
 pub const PLUGIN_FAILED: &str = "the plugin failed";
+/// Introduces the message of a plugin's crash, which may quote a row.
 pub const PLUGIN_TRAPPED: &str = "the plugin trapped";
+/// Introduces how a plugin broke the plugin interface, which may quote a row.
 pub const PLUGIN_VIOLATED: &str = "the plugin violated";
 /// The cause of a problem, in place of a plugin's own text about a build.
 pub const PLUGIN_ERROR: &str = "The file could not be built, because a plugin reported an error.";

@@ -42,7 +42,7 @@ pub struct DeliveryReceipt {
     pub delivery_key: String,
     pub partner: String,
     pub destination_name: String,
-    /// This and the facts of the file are null if a person recorded a delivery that was lost in a restore.
+    /// When the file was delivered. Null, like the file's name, size and checksum, if a person recorded a delivery that was lost in a restore.
     pub delivered_at: Option<Timestamp>,
     /// The zone of the time in `sentence`: the destination's, or UTC.
     pub time_zone: String,

@@ -136,10 +136,13 @@ pub async fn list_by_id(pool: &Pool, tenant: Uuid, ids: &[Uuid]) -> Result<Vec<J
     summaries(pool, &jobs).await
 }
 
+/// Builds the summaries for a list. Each kind of detail is read for all jobs at once, where that is possible.
 async fn summaries(pool: &Pool, found: &[Job]) -> Result<Vec<JobSummary>, OperationError> {
     let ids =
         |wanted: &dyn Fn(&Job) -> bool| found.iter().filter(|job| wanted(job)).map(|job| job.id).collect::<Vec<_>>();
     let (all, failed) = (ids(&|_| true), ids(&|job| job.status == Status::Failed));
+    // These jobs may need an alert or an answer beside their status, because of a restore or of something that was seen
+    // on the partner's server.
     let noteworthy = store::noteworthy_jobs(pool, &all).await?;
     let awaiting = if failed.is_empty() { failed } else { store::awaiting_automatic_retry(pool, &failed).await? };
     let concluded = ids(&|job| {
@@ -158,11 +161,14 @@ async fn summaries(pool: &Pool, found: &[Job]) -> Result<Vec<JobSummary>, Operat
             summary = summary.among(job, around);
             summary.reason = first_sentence(waits.read(pool, job, around).await?).or(summary.reason);
         }
+        // `standing` sums up all answers that a reader has read. `answer`, below, also covers acknowledgments.
         summary.standing = standings.of(job.id);
         if noteworthy.contains(&job.id) {
             // Only a job that reached the publish fence can have an acknowledgment.
             let events = if job.publish_intended_at.is_some() { events } else { &[] };
             summary.answer = explain::PartnerAnswer::with_standing(job, events, standings.of_file(job.id));
+            // `Some(false)` says that the final check for an acknowledgment is not overdue, so a list never reports
+            // that.
             let alert = Alert::of(job, events, Some(false))
                 .filter(|_| summary.answer.is_none() && job.status != Status::Failed);
             summary.alert = held(pool, job).await?.or(alert.as_ref().map(Alert::sentence));
@@ -207,6 +213,7 @@ fn both<T: Clone + PartialEq>(one: &[T], other: &[T]) -> Option<Vec<T>> {
         .filter(|common| !common.is_empty())
 }
 
+/// Returns the alert for a job that is in recovery mode.
 async fn held(pool: &Pool, job: &Job) -> Result<Option<String>, OperationError> {
     Ok(explain::held::is_held(pool, job).await?.then(|| explain::held::STATUS.to_owned()))
 }
@@ -269,11 +276,13 @@ pub struct JobSummary {
     pub not_before: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rows: Option<u64>,
-    /// This and the next two are left out of lists.
+    /// Its serial number, if it has one. It is left out of lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serial: Option<i64>,
+    /// When its file is due. It is left out of lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Timestamp>,
+    /// The time after which its file may not be sent. It is left out of lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_after: Option<Timestamp>,
     pub attempts: i32,
@@ -305,16 +314,16 @@ pub struct JobSummary {
     /// When the job that it replaces was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub original_created_at: Option<Timestamp>,
-    /// Whether this replacement's file has other bytes than the one before it. This and the next five are left out of lists.
+    /// Whether this replacement's file has other bytes than the one before it. It is left out of lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub differs_from_earlier: Option<bool>,
-    /// The job whose file this one sends once more.
+    /// The job whose file this one sends once more. It is left out of lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resends: Option<Uuid>,
-    /// The jobs that send this one's file once more.
+    /// The jobs that send this one's file once more. It is left out of lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub resent_by: Vec<Uuid>,
-    /// The set that it belongs to.
+    /// The set that it belongs to. It is left out of lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub set: Option<SetSummary>,
     /// Present if it is a run: it has no file, and each of its pieces is a job.
@@ -323,7 +332,7 @@ pub struct JobSummary {
     /// The job of its run, if it is a piece. It is left out of lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub piece_of: Option<Uuid>,
-    /// Its kept file. The job of a set has all files of the set.
+    /// Its kept file. The job of a set has all files of the set. It is left out of lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept_files: Vec<KeptFileSummary>,
     /// While its kept file awaits an approval: its total, beside those of the last files. It is left out of lists.
@@ -355,7 +364,8 @@ pub struct SetSummary {
 }
 
 impl JobSummary {
-    /// What a reader's answers add up to, in a few words. `None` if an answer speaks against the delivery, which comes first.
+    /// Sums up the partner's answers in a few words. Returns `None` if they are only awaited. It also does so if `answer`
+    /// contradicts the delivery, as a refusal does, because that is more important to show.
     pub fn result(&self) -> Option<&str> {
         let is_doubted = self.answer.as_ref().is_some_and(|answer| answer.kind.is_against());
         self.standing.as_ref().filter(|one| one.has_news() && !is_doubted).map(|one| one.summary.as_str())
@@ -366,6 +376,8 @@ impl JobSummary {
         self.pieces.as_deref().map(Pieces::in_short).or_else(|| self.file.clone())
     }
 
+    /// Adds what is stored outside the job's own table row (`around`), such as its destination's name, its delivery's
+    /// state and its pieces. `conditions` has what can make the job wait, such as a kept file that needs approval.
     fn among(self, job: &Job, around: &store::Circumstances) -> Self {
         let conditions = around.conditions.as_deref();
         Self {

@@ -13,9 +13,9 @@ use super::MOST_WORD_BYTES;
 use super::identifiers::{SHORTEST_NUMBER, is_distinctive};
 use super::open_records::OpenRecords;
 
-/// An answer is not searched if the reader has reported more words than this. This limit and the next bound the memory.
+/// An answer is not searched if the reader has reported more words than this. The limit bounds the memory.
 const MOST_REPORTED_WORDS: usize = 100_000;
-/// The search ends once it has found this many different words that the reader has not reported.
+/// The search ends once it has found this many different words that the reader has not reported, to bound the memory.
 const MOST_UNREPORTED_WORDS: usize = 50_000;
 /// The search also ends after this many bytes, so that it adds little to the time for reading a large answer.
 const MOST_BYTES: usize = 16 << 20;

@@ -15,8 +15,9 @@ pub(super) struct OpenRecords {
     is_nested: Option<bool>,
     line: Record,
     nested: Vec<Record>,
-    /// The words of the open records, and those of the closed ones within them.
+    /// The words that may still be dropped: those of the open records, including closed records nested in them.
     open_words: Vec<String>,
+    /// The words that can no longer be dropped, and are ready for `take_words`.
     closed_words: Vec<String>,
 }
 
@@ -40,6 +41,7 @@ impl OpenRecords {
                 self.is_nested = Some(matches!(byte, b'{' | b'[' | b'<'));
             }
             match (byte, text.get(at + 1)) {
+                // `~` ends a segment in X12, as a line break ends a line.
                 (b'\n' | b'\r' | b'~', _) if self.nested.is_empty() => self.end_line(),
                 _ if self.is_nested != Some(true) => {}
                 (b'}' | b']', _) | (b'<', Some(b'/')) | (b'/', Some(b'>')) => {

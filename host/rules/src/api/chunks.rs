@@ -1,6 +1,8 @@
 //! Divides a file into chunks for an API. Only the host does this, so a plugin cannot cause a gap or an overlap.
 //!
 //! A file that is sent whole counts as one chunk.
+//!
+//! A stage is a request that prepares the commit, such as an upload. The partner must not act on it.
 
 use std::ops::Range;
 
@@ -22,7 +24,8 @@ pub struct Chunks {
     file_bytes: u64,
     chunk_bytes: u64,
     pub count: u32,
-    /// How many of them a stage may carry. The others would complete the upload.
+    /// How many chunks may be sent before the commit. That is all of them, or all but the last if the last one completes
+    /// the upload and is therefore sent as the commit.
     pub stageable: u32,
 }
 

@@ -53,7 +53,7 @@ pub(super) struct Ending {
 }
 
 impl Connection {
-    /// Runs one of the driver's own statements. No value of its rows may be null.
+    /// Runs one of the driver's own statements. A null in its rows is returned as an empty text.
     pub async fn query(&mut self, sql: &str) -> Result<(Vec<Vec<String>>, Ending), WireError> {
         self.query_with_names(sql).await.map(|(_, rows, ending)| (rows, ending))
     }
@@ -148,7 +148,9 @@ impl ColumnDefinition {
         let (character_set, width, code, flags) = (fields.u16()?, fields.u32()?, fields.u8()?, fields.u16()?);
         let zero_fill = match code {
             _ if flags & ZEROFILL == 0 => ZeroFill::None,
+            // The protocol's codes for TINYINT, SMALLINT, INT, BIGINT and MEDIUMINT.
             1..=3 | 8 | 9 if width > 1 => ZeroFill::Padded,
+            // The codes for the old DECIMAL, FLOAT, DOUBLE and DECIMAL.
             0 | 4 | 5 | 246 => ZeroFill::Dropped,
             // A `YEAR` has that flag too.
             _ => ZeroFill::None,

@@ -92,14 +92,15 @@ pub struct RecordedFinding {
     pub number: i32,
     /// The identifier by which the partner names the delivery.
     pub quote: Option<String>,
-    /// The kind of that identifier, such as `stem`, if it comes from the answer's file name.
+    /// The kind of `quote`, if it comes from the answer's file name. For example, `stem` is the delivered file's name
+    /// without its extension.
     pub quoted_as: Option<String>,
     /// `file`, `row`, `line`, `group`, `count` or `total`. A `line` is a row whose identifier, such as a line number,
     /// cannot be used to find its file.
     pub subject: String,
     /// The digest of the partner's identifier for the row or group.
     pub digest: Option<Uuid>,
-    /// That identifier as text. It is left out for a row that is simply accepted.
+    /// The partner's identifier for the row or group, as text. It is left out for a row that is simply accepted.
     pub words: Option<Vec<String>>,
     /// The number of rows, if the subject is `count` or `total`.
     pub counted: Option<i64>,
@@ -108,8 +109,8 @@ pub struct RecordedFinding {
     pub reason: Option<String>,
     pub is_notice: bool,
     pub is_warning: bool,
-    /// The jobs that the finding may be about, if the host has matched it instead of the database. One of the next two
-    /// fields is then set.
+    /// The jobs that the finding may be about, if the host has matched it instead of the database. Either `tied_by` or
+    /// `why_untied` is then set.
     pub fitting_jobs: Option<Vec<Uuid>>,
     /// How it was matched to its job.
     pub tied_by: Option<String>,
@@ -127,7 +128,8 @@ pub struct RecordIdentifiers {
     pub quote: Option<String>,
 }
 
-/// For each record, the payments that had been sent under its identifiers when the answer was seen.
+/// For each record, the payments that had been sent under its identifiers when the answer was seen. `is_exact` means
+/// that a payment matches the whole identifier, and `is_quoted` that the record also names the payment's file.
 pub async fn payments_named(
     pool: &Pool,
     reading: Reading,
@@ -233,10 +235,11 @@ pub async fn finish(pool: &Pool, reading: Reading, end: &ReadingEnd) -> Result<b
         signer,
         was_encrypted
     );
+    // This also recomputes the verdicts of the affected jobs, in the same transaction.
     run_and_judge!(pool, "finish_reading", query)
 }
 
-/// Returns the key of a delivery that has one of these identifiers, or whose file had one of these rows.
+/// Returns the key of a delivery that has one of the identifiers in `words`, or whose file had one of these rows.
 pub async fn delivery_with_identifier(
     pool: &Pool,
     round: Round,

@@ -25,9 +25,11 @@ pub struct InForce {
     pub manifest: Value,
     pub rules: Value,
     pub digests: Value,
-    /// This and the next two are absent if only an early release has served it.
+    /// The digest of the active version. It is absent if only an early release has served the destination.
     pub digest: Option<String>,
+    /// The digest of its queries. It is absent if only an early release has served the destination.
     pub query_digest: Option<String>,
+    /// Identifies where its files go. It is absent if only an early release has served the destination.
     pub receiver: Option<String>,
     pub description: Json<BTreeMap<String, String>>,
     /// Whether a host that has its bundle is running. `None` if every host has dropped the bundle.

@@ -51,12 +51,15 @@ pub struct BalancedChunk {
     pub reused_places: BTreeSet<usize>,
 }
 
-/// Rows of the source. The last three lists are empty if the query does not name those columns.
+/// Rows of the source, as parallel lists.
 pub struct ComparedRows<'a> {
     pub keys: &'a [Uuid],
     pub digests: &'a [i64],
+    /// Empty if the query names no column for an amount.
     pub amounts: &'a [Option<&'a str>],
+    /// Empty if the query names no column for a currency.
     pub currencies: &'a [&'a str],
+    /// Empty if the query names no column for a creation time.
     pub creation_times: &'a [&'a str],
 }
 

@@ -1,4 +1,7 @@
 //! Single requests to Azurite and MinIO. Whole deliveries to them are in `host/tests/installed/partners/stores.rs`.
+//!
+//! The "promises" are the behaviours that Waybill needs of every transport. `keeps_every_promise` in
+//! `transports/behaviours.rs` checks each of them.
 
 use tokio_util::sync::CancellationToken;
 use waybill_remote::{Session, SessionLimits};
@@ -12,6 +15,9 @@ async fn azurite_keeps_every_promise() -> anyhow::Result<()> {
     keeps_every_promise(&RealStore::azurite().await?).await
 }
 
+/// Checks the eight behaviours of a transport against a real `MinIO`: a server check leaves nothing behind, a missing
+/// name is absent, a file arrives and is read back, a listing has the wanted names, renaming works or is not offered, a
+/// lost job sends no whole file, a closed session sends nothing, and a kept session serves the next job.
 #[tokio::test]
 #[ignore = "make test-all"]
 async fn minio_keeps_every_promise() -> anyhow::Result<()> {
