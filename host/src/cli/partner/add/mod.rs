@@ -50,7 +50,7 @@ pub(super) const HELP: &str = "Examples:
   waybill partner add acme --bundle acme --environment production    (another destination with the same query)
 
 In a terminal, it asks for any missing settings, checks each answer at once, and shows the first lines of the \
-file. Without a terminal, the query is prepared by its database, but not run. The server is checked with scratch \
+file. Without a terminal, it builds that file as a trial, and does not show it. The server is checked with scratch \
 files, which are removed again. Waybill does not rely on contract terms that you leave unanswered.
 
 Exit code 0: added; 2: an answer is missing or wrong; 3: no such bundle; 4: the partner exists, the host key is \
