@@ -24,7 +24,7 @@ pub struct Embedded {
 pub async fn start_embedded(config: &Config) -> anyhow::Result<Embedded> {
     let server = Postgres::start(&Settings::new(embedded_directory(&config.directories.data))).await?;
     let embedded = Embedded { server };
-    Box::pin(store::migrate(&embedded.url())).await.context("the private database was not migrated")?;
+    Box::pin(store::migrate(&embedded.url())).await.context("the private database was not brought up to date")?;
     Ok(embedded)
 }
 

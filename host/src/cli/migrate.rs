@@ -77,7 +77,7 @@ impl Migrate {
             }
             None => None,
         };
-        let did = store::migrate(&url).await.context("the database was not migrated")?;
+        let did = store::migrate(&url).await.context("the database was not brought up to date")?;
         if let Some(environment) = self.environment
             && let Err(error) = name_environment(&url, environment, output).await
         {

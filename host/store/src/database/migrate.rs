@@ -8,7 +8,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use sqlx::postgres::PgConnection;
+use sqlx::postgres::{PgConnection, PgDatabaseError};
 use sqlx::{AssertSqlSafe, Connection};
 use waybill_rules::job::status::Role;
 
@@ -55,7 +55,9 @@ pub enum MigrateError {
         "the ownership of the schema could not be given to waybill_owner; the administrator's login must own the database or be a superuser"
     )]
     HandOver(#[source] Box<dyn Error + Send + Sync>),
-    #[error("a migration failed and was rolled back; fix the cause and run `waybill migrate` again")]
+    #[error(
+        "a migration failed and was rolled back, but those before it stay applied, so the previous release may not start; fix the cause and run `waybill migrate` again"
+    )]
     Migration(#[source] Box<dyn Error + Send + Sync>),
 }
 
@@ -108,7 +110,7 @@ async fn migrate_on(connection: &mut PgConnection) -> Result<Migrated, MigrateEr
                 .await
                 .map_err(|error| MigrateError::Migration(error.into()))?;
         }
-        _ => apply(connection).await.map_err(|error| MigrateError::Migration(error.into()))?,
+        _ => apply(connection).await.map_err(|error| MigrateError::Migration(with_detail(error)))?,
     }
     let applied = MIGRATIONS
         .iter()
@@ -119,6 +121,16 @@ async fn migrate_on(connection: &mut PgConnection) -> Result<Migrated, MigrateEr
         })
         .collect();
     Ok(Migrated { roles_created, applied, already_applied: before.len() })
+}
+
+/// Adds PostgreSQL's detail, which names the objects that are in the way, such as an administrator's own view.
+fn with_detail(error: sqlx::migrate::MigrateError) -> Box<dyn Error + Send + Sync> {
+    if let sqlx::migrate::MigrateError::ExecuteMigration(sqlx::Error::Database(answer), version) = &error
+        && let Some(detail) = answer.try_downcast_ref::<PgDatabaseError>().and_then(PgDatabaseError::detail)
+    {
+        return format!("migration {version:04}: {}: {}", answer.message(), detail.replace('\n', "; ")).into();
+    }
+    error.into()
 }
 
 /// Applies the missing migrations, each in a transaction of its own.

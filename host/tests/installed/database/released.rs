@@ -79,6 +79,22 @@ async fn the_database_of_0_5_0_is_migrated_with_every_row_and_every_job_is_expla
 }
 
 #[tokio::test]
+async fn an_upgrade_names_the_administrators_view_that_stops_it_and_continues_once_that_is_dropped()
+-> anyhow::Result<()> {
+    let database = Database::empty("UTF8").await?;
+    let installation = Installation::on(&database)?;
+    let dump = repository().join("tests/released/waybill-0.5.0.sql").display().to_string();
+    installation.ok(&format!(
+        "psql -q -v ON_ERROR_STOP=1 $DB <{dump}
+         psql $DB -c 'CREATE SCHEMA dba; CREATE VIEW dba.paused AS SELECT installation_is_held()'"
+    ));
+    let migrate = "waybill migrate --admin-url $DB";
+    installation.run(migrate).says(1, &["view dba.paused depends on", "those before it stay applied"]);
+    installation.ok(&format!("psql $DB -c 'DROP VIEW dba.paused'; {migrate}")).says(0, &["applied"]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn an_upgrade_opens_problems_for_the_failures_of_the_last_week_but_not_for_older_ones() -> anyhow::Result<()> {
     let dump = repository().join("tests/released/waybill-0.2.0.sql").display().to_string();
     for (days_ago, expected) in [(6, &["failed", "rejected", "unknown"][..]), (9, &["unknown"])] {
