@@ -149,6 +149,14 @@ impl Reply {
         self
     }
 
+    /// Checks the status, and the code of the refusal.
+    #[track_caller]
+    #[expect(clippy::return_self_not_must_use, reason = "most callers want only the check")]
+    pub fn refuses(self, status: u16, code: &str) -> Self {
+        assert_eq!(self.at("/code"), code, "{}", self.text);
+        self.is(status, &[])
+    }
+
     #[track_caller]
     pub fn at(&self, pointer: &str) -> String {
         self.json.pointer(pointer).and_then(Value::as_str).expect(&self.text).to_owned()

@@ -63,6 +63,18 @@ impl CommandOutput {
         self.clone()
     }
 
+    /// Checks the exit code, and the code of the refusal. Every line counts, because a preview may come first.
+    #[track_caller]
+    #[expect(clippy::return_self_not_must_use, reason = "most callers want only the check")]
+    pub fn refuses(&self, exit: i32, code: &str) -> Self {
+        let has_code = match serde_json::from_str::<Value>(&self.stdout) {
+            Ok(document) => document.get("outcome").is_some_and(|outcome| outcome == code),
+            Err(_) => self.stdout.lines().any(|line| line.split_once(": ").is_some_and(|(first, _)| first == code)),
+        };
+        assert!(has_code, "the code is not {code}: {}", self.said);
+        self.says(exit, &[])
+    }
+
     /// Checks that the output contains none of `parts`.
     #[track_caller]
     pub fn omits(&self, parts: &[&str]) {

@@ -30,7 +30,7 @@ pub(crate) async fn is_kept_like_the_answer(bundle: &BundleDirectory) -> anyhow:
     let acme = ApiHost::of(acme, "").await?;
     acme.delivered("pay").await?;
     let sealed = answer(&acme, "sealed", std::fs::read(acme.path("sealed"))?).await?;
-    acme.run(&format!("waybill answer download {sealed} --text -o secret")).says(4, &["is encrypted"]);
+    acme.run(&format!("waybill answer download {sealed} --text -o secret")).refuses(4, "NotKept");
     let odd = answer(&acme, "odd", "<b>sorry\n").await?;
     acme.admin.get(&format!("/answers/{odd}")).is(200, &["Converted text", "&lt;B&gt;SORRY"]);
 
@@ -49,6 +49,6 @@ pub(crate) async fn is_kept_like_the_answer(bundle: &BundleDirectory) -> anyhow:
     acme.run(&show).says(0, &["THANKS"]);
     sql(&acme, &format!("UPDATE answers SET listed_at = now() - interval '1 year' WHERE id = '{id}'; {sweep}"));
     acme.run(&show).says(0, &["not kept"]).omits(&["THANKS"]);
-    acme.admin.get(&route).is(409, &["no longer kept"]);
+    acme.admin.get(&route).refuses(409, "Removed");
     Ok(())
 }

@@ -24,7 +24,9 @@ async fn a_row_that_was_both_refused_and_accepted_is_not_sent_again() -> anyhow:
     answer(&acme, "3.csv", refusal).await?;
     acme.run("waybill doctor").says(4, &["rows_refused"]);
     acme.explain("a").says(0, &[DISAGREE]).omits(&["job retry"]);
-    acme.run("waybill row release --job a --refused --reason again").says(4, &["also accepted"]);
+    acme.run("waybill row release --job a --refused --reason again")
+        .refuses(4, "NothingToRelease")
+        .says(4, &["also accepted"]);
     add(&acme, 3);
     add(&acme, 4);
     acme.delivered("b").await?;
@@ -41,7 +43,9 @@ async fn a_row_that_was_both_refused_and_accepted_is_not_sent_again() -> anyhow:
     acme.ok("waybill job resend b --name copy.csv --reason asked");
     acme.becomes("b/resend-1", "Completed").await?;
     answer(&acme, "7.csv", format!("{HEADER}copy.csv,3,rejected,\ncopy.csv,4,ok,\n")).await?;
-    acme.run("waybill row release --job b/resend-1 --refused --reason again").says(4, &["also accepted"]);
+    acme.run("waybill row release --job b/resend-1 --refused --reason again")
+        .refuses(4, "NothingToRelease")
+        .says(4, &["also accepted"]);
 
     // An answer about another delivery does not supersede an unreadable answer that had the same file name.
     acme.server.put("/out/status.csv", format!("{HEADER}copy.csv,3,lost,\n"))?;
@@ -73,7 +77,9 @@ async fn a_repeated_refusal_does_not_hit_the_retried_row_and_a_restore_blocks_a_
         "waybill database accept --all --lost an-hour; waybill partner resume acme --rows-complete --reason compared",
     );
     acme.explain("a").says(0, &["lost data"]).omits(&["job retry"]);
-    acme.run("waybill row release --job a --refused --reason again").says(4, &["lost data"]);
+    acme.run("waybill row release --job a --refused --reason again")
+        .refuses(4, "NothingToRelease")
+        .says(4, &["lost data"]);
     let _host = acme.host().await?;
     acme.until("waybill answer list --needs-person", "out/2.csv").await.map(drop)
 }
@@ -96,7 +102,9 @@ async fn a_late_answer_that_quotes_a_reused_name_needs_a_person() -> anyhow::Res
     // With `send = "all"`, the next file has all rows anyway, so a refused row cannot be marked to be sent again.
     acme.ok(&format!("waybill answer tie {late} --job monday --reason asked"));
     acme.explain("monday").says(0, &["1 of 2 accepted"]).omits(&["job retry"]);
-    acme.run("waybill row release --job monday --refused --reason edited").says(4, &["send = \"all\""]);
+    acme.run("waybill row release --job monday --refused --reason edited")
+        .refuses(4, "NothingToRelease")
+        .says(4, &["send = \"all\""]);
     Ok(())
 }
 

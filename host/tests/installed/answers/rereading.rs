@@ -27,7 +27,7 @@ async fn reading_an_answer_again_undoes_a_wrong_refusal_and_keeps_manual_decisio
     acme.run(&format!("waybill answer show {id}"))
         .says(0, &["1 of a  was refused, and is now accepted", "2 of a  was accepted, and is now refused", "4 of b"])
         .omits(&["3 of b"]);
-    acme.run("waybill job retry a --reason corrected").says(4, &["NothingToRelease", "read differently"]);
+    acme.run("waybill job retry a --reason corrected").refuses(4, "NothingToRelease").says(4, &["read differently"]);
     acme.run("waybill job explain a").says(0, &[&format!("in the answer {id}")]);
     acme.ok(&format!("waybill answer dismiss {id} --reason compared"));
     acme.ok("waybill job retry a --reason corrected; waybill job retry b --reason corrected");

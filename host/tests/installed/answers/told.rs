@@ -39,7 +39,7 @@ async fn ans_01_a_partly_accepted_file_is_not_retried_as_a_whole_and_its_reasons
         "job replace pay --reason again".to_owned(),
         "row resend --job pay --reason again".to_owned(),
     ] {
-        acme.run(&format!("waybill {repetition}")).says(4, &["PartlyAccepted", "job retry"]);
+        acme.run(&format!("waybill {repetition}")).refuses(4, "PartlyAccepted").says(4, &["job retry"]);
     }
 
     as_reader("row find 2").says(0, &["refused it (rejected)"]).omits(&["closed"]);
@@ -56,7 +56,9 @@ async fn ans_01_a_partly_accepted_file_is_not_retried_as_a_whole_and_its_reasons
     admin.get("/jobs/pay").is(200, &["Retry the refused rows"]);
     let form = format!("known={}&reason=fixed", json!({ "destination": "acme", "job": "pay", "refused": true }));
     admin.send("POST", "/actions/row.release", &form, &[&new_key()]).is(200, &["Marked 2 rows"]);
-    acme.run("waybill row release --job pay --refused --reason twice").says(4, &["NothingToRelease", "already"]);
+    acme.run("waybill row release --job pay --refused --reason twice")
+        .refuses(4, "NothingToRelease")
+        .says(4, &["already"]);
     acme.run("waybill job explain pay").says(0, &["(2 retried)", "waybill partner run acme"]);
     assert_eq!(crate::rows::state(&acme, "pay"), "rows_to_follow");
     acme.run("waybill job resend pay --name copy.csv --reason asked").says(4, &["PartlyAccepted", "--anyway"]);

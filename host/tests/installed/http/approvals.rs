@@ -43,12 +43,17 @@ async fn apr_01_only_an_authenticated_second_person_with_the_role_and_the_checks
         let cookie = api_host.ok(&format!(r#"curl -si "$({script})" | sed -n 's/.*waybill_session=\([^;]*\).*/\1/p'"#));
         ApiClient { token: cookie.stdout.trim().to_owned(), ..api_host.admin.clone() }
     };
-    api_host.run(&format!("{command} fine --as bob")).says(4, &["NotIdentified", "token create", "waybill login"]);
+    api_host
+        .run(&format!("{command} fine --as bob"))
+        .refuses(4, "NotIdentified")
+        .says(4, &["token create", "waybill login"]);
     let typed = by_link("waybill console --as bob");
     approve(&typed, Some(&checksum)).is(403, &["NotIdentified"]);
     typed.get("/jobs/pay").is(200, &["sign-in link does not"]);
     approve(&by_link(&format!("{} waybill console", typed.environment())), Some(&checksum)).is(403, &["NotIdentified"]);
-    approve(&api_host.client("otto --role operator"), Some(&checksum)).is(403, &["role approver"]);
+    approve(&api_host.client("otto --role operator"), Some(&checksum))
+        .refuses(403, "Forbidden")
+        .is(403, &["role approver"]);
     for spelling in ["ADA.BYRON", "ada_byron+pay@example.com", "'A. B. <ada.byron@example.com>'", r"'CORP\adabyron'"] {
         approve(&api_host.client(&format!("{spelling} --role approver")), Some(&checksum)).is(403, &["SamePerson"]);
     }
@@ -125,7 +130,7 @@ async fn a_set_is_seen_approved_downloaded_and_removed_as_a_whole() -> anyhow::R
     let approve = |job: &str| {
         bob.post(&format!("/v1/jobs/{job}/approvals"), &json!({ "reason": "complete", "checksum": checksum }))
     };
-    approve("s%2F1").is(409, &["with its set"]);
+    approve("s%2F1").refuses(409, "NotWaiting").is(409, &["with its set"]);
     approve("s").is(200, &["Approved"]);
     api_host.becomes("s", "Completed").await?;
     assert_eq!(api_host.read("all/rows-s.csv")?.into_bytes(), api_host.server.read("/rows-s.csv").unwrap());
@@ -137,7 +142,7 @@ async fn a_set_is_seen_approved_downloaded_and_removed_as_a_whole() -> anyhow::R
     api_host.until("waybill job remove-file s --reason done", "Removed:").await?;
     // The table of the rows goes with the files.
     assert_eq!([api_host.count("uploads"), api_host.count("uploads WHERE removed_at IS NULL")], [3, 0]);
-    bob.get("/v1/jobs/s/download?file=rows-s.csv").is(409, &["removed at"]);
+    bob.get("/v1/jobs/s/download?file=rows-s.csv").refuses(409, "Removed");
     Ok(())
 }
 

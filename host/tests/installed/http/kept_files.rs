@@ -66,7 +66,7 @@ async fn reading_a_kept_file_needs_the_role_and_is_audited_until_the_file_is_rem
     api_host.unsent("owed").await?;
     api_host.run("waybill job remove-file owed --reason early").says(4, &["StillNeeded"]);
     api_host.until("waybill job remove-file a --reason 'erasure request'", "Removed:").await?;
-    as_dora("download a/resend-1 --output none").says(4, &["removed at 20"]);
+    as_dora("download a/resend-1 --output none").refuses(4, "Removed");
     api_host.run("waybill job files a").says(0, &[&sha256, "removed at 20"]);
     assert_eq!(api_host.ok("echo none* .waybill-*").stdout, "none* .waybill-*\n");
     Ok(())

@@ -60,7 +60,7 @@ async fn rec_01_settling_a_job_without_an_unknown_outcome_is_refused_with_its_ac
     run(running.job, &WORDS)?.says(4, &["NotEnded", "Running"]);
     run(Uuid::new_v4(), &WORDS)?.says(3, &["NotFound"]);
     let words_missing = run(running.job, &["--reason", " ", "--evidence", "case 1"])?;
-    words_missing.says(4, &["WordsMissing", "reason is empty"]);
+    words_missing.refuses(4, "WordsMissing").says(4, &["reason is empty"]);
     Ok(())
 }
 

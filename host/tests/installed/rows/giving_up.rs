@@ -39,7 +39,9 @@ async fn an_approver_sees_totals_and_withdrawn_rows_and_refusing_a_file_puts_its
     sql(&acme, "UPDATE source.payments SET id = 4 WHERE id = 3");
     acme.tells(&acme.create("b"), "job approve").await?;
     acme.run("waybill job explain a").says(0, &["no longer returns 1 of"]);
-    acme.run(&format!("{approver} waybill job give-up a --rows written-off --reason wrong")).says(4, &["only refuse"]);
+    acme.run(&format!("{approver} waybill job give-up a --rows written-off --reason wrong"))
+        .refuses(4, "Forbidden")
+        .says(4, &["only refuse"]);
     acme.run(&format!("{approver} waybill job give-up a --reason 'wrong amounts'")).says(0, &["On hold", "3 rows"]);
     sql(&acme, "UPDATE source.payments SET amount = 12 WHERE id = 2");
     acme.tells(&acme.create("c"), "job approve").await?.says(0, &["12 in 1 row", "1 with new values"]);

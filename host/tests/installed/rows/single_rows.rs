@@ -197,7 +197,7 @@ async fn a_search_says_what_it_can_find_and_a_balance_makes_older_rows_findable(
     let acme = bank("", "").await?;
     let host = acme.host().await?;
     acme.delivered("a").await?;
-    acme.run("waybill row find PO-4711").says(3, &["found by id (since 20", "find_by"]);
+    acme.run("waybill row find PO-4711").refuses(3, "NoSuchRow").says(3, &["found by id (since 20", "find_by"]);
     let _host = edited(&acme, host, "row_key =", "find_by = ['number']\nrow_key =").await?;
     sql(&acme, "INSERT INTO source.payments (id, number) VALUES (5, 'PO-4715'), (6, NULL)");
     assert_eq!(next_file(&acme, "b").await?, [5, 6]);
