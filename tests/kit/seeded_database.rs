@@ -325,10 +325,19 @@ impl SeededDatabase {
         Ok(command.arg("job").args(arguments).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?)
     }
 
-    /// Runs `waybill job replace`, and returns the id of the replacement.
-    pub fn replaced(&self, original: Uuid, arguments: &[&str]) -> anyhow::Result<Uuid> {
-        let replace = ["replace", &original.to_string(), "--reason", "they lost it", "--json"];
-        let made = self.waybill(&[&replace[..], arguments].concat())?.says(0, &[]).only_json()?;
+    /// Runs `waybill job retry`, and returns the id of the replacement.
+    pub fn retried(&self, original: Uuid, arguments: &[&str]) -> anyhow::Result<Uuid> {
+        self.replaced_by(&["retry", &original.to_string()], arguments)
+    }
+
+    /// Runs `waybill job resend --anyway` for an unknown outcome, and returns the id of the replacement.
+    pub fn resent_anyway(&self, original: Uuid, arguments: &[&str]) -> anyhow::Result<Uuid> {
+        self.replaced_by(&["resend", &original.to_string(), "--anyway"], arguments)
+    }
+
+    fn replaced_by(&self, command: &[&str], arguments: &[&str]) -> anyhow::Result<Uuid> {
+        let words = [command, &["--reason", "they lost it", "--json"], arguments].concat();
+        let made = self.waybill(&words)?.says(0, &[]).only_json()?;
         Ok(made.get("replacement").and_then(|id| id.as_str()).context("no id")?.parse()?)
     }
 

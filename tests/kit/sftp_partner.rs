@@ -159,12 +159,28 @@ impl SftpPartner {
             .to_owned()
     }
 
+    /// Retries a failed job, and returns the id of the replacement.
     #[track_caller]
-    pub fn replace(&self, job: &str, options: &str) -> String {
-        self.ok(&format!("waybill job replace {job} --reason again {options} --json")).json()["replacement"]
-            .as_str()
-            .unwrap()
-            .to_owned()
+    pub fn retry(&self, job: &str, options: &str) -> String {
+        self.replacement(&format!("retry {job} {options}"))
+    }
+
+    /// Resends a file whose outcome is unknown, and returns the id of the replacement.
+    #[track_caller]
+    pub fn resend_anyway(&self, job: &str, options: &str) -> String {
+        self.replacement(&format!("resend {job} --anyway {options}"))
+    }
+
+    #[track_caller]
+    fn replacement(&self, command: &str) -> String {
+        let made = self.ok(&format!("waybill job {command} --reason again --json"));
+        made.json()["replacement"].as_str().with_context(|| made.said.clone()).unwrap().to_owned()
+    }
+
+    /// The newest job with this delivery key, as `waybill job list --json` has it.
+    #[track_caller]
+    pub fn listed(&self, key: &str) -> serde_json::Value {
+        self.ok(&format!("waybill job list --key {key} --json")).json()[0].clone()
     }
 
     pub fn explain(&self, job: &str) -> CommandOutput {

@@ -42,7 +42,7 @@ async fn a_corrected_copy_or_a_manually_recorded_answer_replaces_an_unreadable_a
     // An answer that came by mail may be older than the replacement job, so its refusal must not be matched to that job.
     acme.ok(&format!("waybill job settle next --outcome not-delivered --anyway {DECIDED}"));
     assert!(acme.server.collect("/next.csv"));
-    acme.becomes(&acme.replace("next", "--cannot-upload ended --file-removed"), "Completed").await?;
+    acme.becomes(&acme.retry("next", "--cannot-upload ended --file-removed"), "Completed").await?;
     hand_in("next,3,rejected,", "").says(4, &["not matched"]);
     let over_api = format!("{} waybill answer add acme --file copy.csv --reason again", acme.admin.environment());
     acme.run(&over_api).says(0, &["AlreadyAdded"]);
@@ -74,6 +74,8 @@ async fn a_manually_recorded_answer_needs_no_reader_settles_an_unknown_outcome_a
     acme.delivered("after").await?;
     assert_eq!([lines(&acme, "before"), lines(&acme, "after")], [["3,10"], ["2,10"]]);
     record(partly).says(0, &["AlreadyAdded"]);
-    acme.run("waybill row release --job pay --refused --reason twice").says(4, &["NothingToRelease", "already"]);
+    acme.run("waybill row release --job pay --refused --reason twice")
+        .refuses(4, "NothingToRelease")
+        .says(4, &["already"]);
     Ok(())
 }

@@ -25,7 +25,9 @@ async fn successive_answers_are_combined_and_only_refused_rows_are_sent_again() 
     acme.run("waybill job explain pay").says(0, &["3 of 4 accepted"]).omits(&["job resend", "job settle"]);
     acme.run("waybill job answers pay").says(0, &["closed account"]);
     acme.run("waybill status").says(4, &["pay"]);
-    acme.run(&format!("waybill job settle pay --outcome not-delivered --anyway {DECIDED}")).says(4, &["job retry"]);
+    acme.run(&format!("waybill job settle pay --outcome not-delivered --anyway {DECIDED}"))
+        .refuses(4, "PartlyAccepted")
+        .says(4, &["job retry"]);
 
     acme.ok("waybill job retry pay --reason fixed").says(0, &["1 refused row"]);
     acme.delivered("again").await?;
@@ -80,7 +82,7 @@ async fn ans_02_an_answer_that_matches_no_job_or_several_jobs_waits_for_a_person
     // The replacement is not refused by a copy of the old answer.
     acme.server.collect("/b.csv");
     acme.ok(&format!("waybill job settle b --outcome not-delivered {DECIDED}"));
-    let replacement = acme.replace("b", "--file-removed");
+    let replacement = acme.retry("b", "--file-removed");
     acme.becomes(&replacement, "Completed").await?;
     answer(&acme, "new.csv", "file,result\nb.csv,ok\n").await?;
     acme.tells(&replacement, "accepted").await.map(drop)

@@ -56,7 +56,7 @@ async fn of_two_thousand_payments_exactly_the_two_refused_ones_are_sent_again() 
         acme.becomes(key, "Completed").await
     };
     acme.create("monday");
-    acme.until("waybill job files monday", "The checksum to approve").await?;
+    acme.tells("monday", "job approve").await?;
     // The approver sees the rows as they are in the file, even if the source has changed since.
     sql(&acme, "UPDATE source.payments SET name = 'Changed' WHERE id = 'R-1'");
     acme.run("waybill job preview monday --rows 2")
@@ -95,7 +95,7 @@ async fn of_two_thousand_payments_exactly_the_two_refused_ones_are_sent_again() 
     browse(&acme, &acme.admin.url, &acme.admin.token, "answers");
     assert!(readings() > before);
     acme.create("tuesday");
-    acme.until("waybill job files tuesday", "The checksum to approve").await?;
+    acme.tells("tuesday", "job approve").await?;
     bob.get("/jobs/tuesday")
         .is(200, &["This file is unusual", "This file</th>", "sum is under half", "(25,000.00 EUR)"]);
     let rows = &bob.get("/v1/jobs/tuesday/preview").json["tables"][0]["rows"];

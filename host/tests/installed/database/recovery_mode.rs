@@ -202,7 +202,7 @@ async fn confirming_the_last_serial_number_asks_about_open_jobs_and_a_wrong_numb
     let failed = acme.create("failed --scope n=1");
     acme.becomes(&failed, "Failed/BuildFailed").await?;
     state("2").says(0, &["the number 3", &failed]);
-    acme.becomes(&acme.replace(&failed, ""), "Completed").await?;
+    acme.becomes(&acme.retry(&failed, ""), "Completed").await?;
     assert_eq!(acme.publishes("S003"), 1);
     Ok(())
 }
@@ -219,6 +219,7 @@ async fn in_recovery_mode_a_failed_delivery_keeps_its_position_in_the_order_and_
     let release = format!("waybill job release {job} --reason dropped");
     acme.run(&release).says(4, &["HistoryUnknown"]);
     acme.run(&format!("waybill partner serial acme --last 1 --renumber {job} --reason asked"))
+        .refuses(4, "NumberInUse")
         .says(4, &["cannot be renumbered"]);
     acme.ok(&format!("waybill database accept --job {job} --lost asked; {release}"));
     acme.ok("waybill partner serial acme --last 1 --reason asked");

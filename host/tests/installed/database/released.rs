@@ -22,7 +22,7 @@ async fn the_database_of_0_2_0_is_migrated_with_every_row_and_every_job_is_expla
     assert!(states.contains("Completed") && states.contains("Queued"), "{states:?}");
     assert_eq!(installation.ok("waybill schedule list --json").json().as_array().unwrap().len(), 1);
     installation
-        .ok("waybill audit; waybill token list; waybill outbox list; waybill destination list; waybill database show");
+        .ok("waybill audit; waybill token list; waybill outbox list; waybill partner list --tenant $(psql $DB -Atc 'SELECT DISTINCT tenant_id FROM destinations'); waybill database show");
     installation.ok("waybill database accept --all --lost nothing --dry-run");
     Ok(())
 }
@@ -56,7 +56,9 @@ async fn the_database_of_0_4_0_is_migrated_with_every_row_and_every_job_is_expla
     }
     installation.run("waybill row find E7").says(0, &["refused it", "for resending"]);
     installation.run("waybill status").says(4, &["dues"]);
-    installation.run("waybill destination list --retired").says(0, &["retired"]);
+    installation
+        .run("waybill partner list --tenant $(psql $DB -Atc 'SELECT DISTINCT tenant_id FROM destinations') --retired")
+        .says(0, &["retired"]);
     installation.ok("waybill answer list; waybill schedule list; waybill audit; waybill database show");
     Ok(())
 }
@@ -73,7 +75,9 @@ async fn the_database_of_0_5_0_is_migrated_with_every_row_and_every_job_is_expla
     }
     installation.run("waybill row find E7").says(0, &["refused it", "for resending"]);
     installation.run("waybill status").says(4, &["dues", "halves"]);
-    installation.run("waybill destination list --retired").says(0, &["retired"]);
+    installation
+        .run("waybill partner list --tenant $(psql $DB -Atc 'SELECT DISTINCT tenant_id FROM destinations') --retired")
+        .says(0, &["retired"]);
     installation.ok("waybill answer list; waybill schedule list; waybill audit; waybill database show");
     Ok(())
 }

@@ -109,7 +109,7 @@ async fn ops_02_after_a_restore_a_running_or_failed_job_is_not_reported_as_certa
     acme.ok("pg_dump --clean $DB >dump.sql");
     look.open();
     acme.becomes(&running, "Completed").await?;
-    acme.becomes(&acme.replace(&failed, ""), "Completed").await?;
+    acme.becomes(&acme.retry(&failed, ""), "Completed").await?;
     host.stop();
     acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql");
 

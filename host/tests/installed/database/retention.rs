@@ -45,7 +45,7 @@ async fn a_purge_removes_settled_history_but_keeps_what_prevents_a_second_delive
     api_host.explain(&done).says(0, &["Completed", "were purged"]);
     api_host.run("waybill job create --destination acme --key a").says(4, &["KeyTaken"]);
     for command in [
-        format!("replace {failed} --reason r"),
+        format!("retry {failed} --reason r"),
         format!("look {done}"),
         format!("settle {done} --outcome not-delivered --anyway {DECIDED}"),
     ] {

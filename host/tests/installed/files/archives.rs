@@ -32,7 +32,7 @@ async fn an_archive_has_the_files_name_and_local_time_and_is_the_same_when_built
     acme.run("waybill partner preview acme").says(0, &[".csv.zip", "Jürg"]);
 
     let failed = acme.unsent("a").await?;
-    acme.becomes(&acme.replace(&failed, ""), "Completed").await?;
+    acme.becomes(&acme.retry(&failed, ""), "Completed").await?;
     let digests = "SELECT DISTINCT sha256[1] FROM export_attempt_events, regexp_match(detail::text, '[0-9a-f]{64}') AS sha256 WHERE kind = 'DeliveryAuthorized'";
     assert_eq!(acme.count(&format!("({digests}) AS built")), 1);
     let minute = "to_char(min(created_at) AT TIME ZONE 'Asia/Kolkata', 'YYYY-MM-DD HH24:MI')";

@@ -170,7 +170,7 @@ async fn sch_03_a_scheduled_job_never_runs_with_the_query_of_a_revision_that_was
     let rolled_back = outdated_host(&acme).await?;
     let jobs = acme.count("export_jobs");
     acme.ok("waybill partner resume acme --reason test");
-    let replacement = acme.replace(&failed, "");
+    let replacement = acme.retry(&failed, "");
     acme.delivered("by-hand").await?;
     for job in [&queued, &replacement] {
         acme.tells(job, "host has the earlier query").await?.says(0, &["not filter by period", "waybill job approve"]);
@@ -187,7 +187,7 @@ async fn sch_03_a_scheduled_job_never_runs_with_the_query_of_a_revision_that_was
     more_files(&acme, 1).await?;
     acme.explain(&queued).says(0, &["Queued", "host has the earlier query"]);
     acme.ok(&format!("waybill job cancel {replacement} --reason test"));
-    acme.becomes(&acme.replace(&failed, ""), "Completed").await?;
+    acme.becomes(&acme.retry(&failed, ""), "Completed").await?;
     acme.ok("waybill partner resume acme --schedule often --new-query --reason corrected");
     acme.becomes(&queued, "Completed").await?;
     acme.ok("waybill job retry --destination acme --reason corrected");

@@ -62,11 +62,10 @@ async fn cli_01_times_states_and_ids_are_taken_as_people_type_them() -> anyhow::
         "2027-01-04t00:30:00,0−0530",
     ] {
         let job = create(time).json()["job"].as_str().unwrap().to_uppercase();
-        assert_eq!(
-            acme.ok(&format!("waybill job show '{}…' --json", &job[..18])).json()["not_before"],
-            "2027-01-04 06:00:00Z",
-            "{time}"
-        );
+        let explained = acme.ok(&format!("waybill job explain '{}…' --json", &job[..18])).json();
+        let newest = acme.ok("waybill job list --limit 1 --json").json()[0].clone();
+        assert_eq!([&explained["job"], &newest["job"]], [job.to_lowercase().as_str(); 2]);
+        assert_eq!(newest["not_before"], "2027-01-04 06:00:00Z", "{time}");
     }
     for (time, cause) in [
         ("9999-12-31T23:59:59-12:00", "out of range"),

@@ -43,7 +43,8 @@ async fn a_file_posted_by_curl_arrives_unchanged_and_a_cut_or_large_one_makes_no
     api_host.ok(&format!("waybill job settle {job} --outcome not-delivered --anyway {DECIDED}"));
     api_host
         .run(&format!("waybill job retry {job} --reason lost --file-removed"))
-        .says(4, &["NotReplaceable", "no longer stored"]);
+        .refuses(4, "NotReplaceable")
+        .says(4, &["no longer stored"]);
     Ok(())
 }
 
@@ -125,7 +126,7 @@ async fn a_file_is_kept_in_a_bucket_for_as_long_as_a_replacement_may_need_it() -
     let job = acme.unsent("a --file file").await?;
     acme.ok("mv file gone; /usr/bin/sleep 3");
     assert_eq!((store.keys().len(), acme.count("upload_chunks")), (3, 0));
-    acme.becomes(&acme.replace(&job, ""), "Completed").await?;
+    acme.becomes(&acme.retry(&job, ""), "Completed").await?;
     assert!(acme.server.read("/a.csv").unwrap() == std::fs::read(acme.path("gone"))?);
     wait::until("the removal", async || Ok(store.keys().is_empty().then_some(()))).await
 }

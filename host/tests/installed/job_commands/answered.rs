@@ -83,7 +83,7 @@ async fn cor_01_a_refusal_of_a_completed_job_is_shown_first_and_the_advised_step
         .says(0, &["can then be retried", "Failed/NotDelivered"]);
     let told = db.explain(of.job)?.says(0, &["code Failed/NotDelivered", "not delivered: you refused it"]);
     told.omits(&["which contradicts"]);
-    db.replaced(of.job, &["--file-removed", "--cannot-upload", "its upload had ended"])?;
+    db.retried(of.job, &["--file-removed", "--cannot-upload", "its upload had ended"])?;
     Ok(())
 }
 
@@ -112,7 +112,7 @@ async fn rpl_01_a_replacement_needs_file_removed_while_the_refused_file_is_still
         )
     };
     let refused = replace(&["--overwrite-agreement", "case 1"])?;
-    refused.says(4, &["FileStillThere", "had our file", "--file-removed"]);
+    refused.refuses(4, "FileStillThere").says(4, &["--file-removed"]);
     assert_eq!(db.waybill(&["list", "--json"])?.only_json()?.as_array().map(Vec::len), Some(1), "nothing was created");
     replace(&["--file-removed", "--json"])?.says(0, &["has been removed", "\"Created\""]);
 
@@ -122,7 +122,7 @@ async fn rpl_01_a_replacement_needs_file_removed_while_the_refused_file_is_still
     seen(&db, gone, Some("refused"), gone.job, Found::Absent).await?;
     let told = db.explain(gone.job)?.says(0, &["no file with that name", "waybill job resend"]);
     told.omits(&["--file-removed", "remove the file first"]);
-    db.replaced(gone.job, &["--cannot-upload", "its host was scrapped"])?;
+    db.resent_anyway(gone.job, &["--cannot-upload", "its host was scrapped"])?;
     Ok(())
 }
 
@@ -130,7 +130,7 @@ async fn rpl_01_a_replacement_needs_file_removed_while_the_refused_file_is_still
 async fn rpl_03_the_text_for_the_partner_stays_true_when_a_replacement_finds_the_original_file() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let of = db.unknown(true).await?;
-    let replacement = db.attempt(db.replaced(of.job, &["--cannot-upload", "its host was scrapped"])?).await?;
+    let replacement = db.attempt(db.resent_anyway(of.job, &["--cannot-upload", "its host was scrapped"])?).await?;
     let cause = "the original's file is at the partner";
     let ended = store::finish_failed(
         &db.worker,

@@ -21,13 +21,13 @@ async fn del_05_a_server_that_overwrites_or_lies_about_links_is_detected_and_not
     check(&host)
         .await?
         .says(4, &["Contradicts", "CONTRADICTS  publish:", "not offered", "RENAME replaces", "exclusive_create"]);
-    enable(&host).await?.says(4, &["Refused", "CONTRADICTS  publish:", "RENAME replaces"]);
+    enable(&host).await?.refuses(4, "Refused").says(4, &["CONTRADICTS  publish:", "RENAME replaces"]);
 
     server.set_behaviour(Behaviour { hard_link: HardLink::Lies, ..replaces });
     let lies = waybill(&host, &["partner", "check", &DESTINATION.to_string(), "--json"]).await?;
     assert_eq!((lies.code, against(&lies.only_json()?)), (Some(4), vec!["publish".to_owned()]), "{}", lies.said);
     lies.says(4, &["but not created", "never used"]);
-    enable(&host).await?.says(4, &["but not created"]);
+    enable(&host).await?.refuses(4, "Refused").says(4, &["but not created"]);
 
     server.set_behaviour(Behaviour { hard_link: HardLink::Lies, ..Behaviour::default() });
     check(&host).await?.says(0, &["Agrees", "by RENAME", "does not create them"]);
@@ -55,7 +55,7 @@ async fn plg_01_the_server_check_of_an_attempt_covers_as_much_as_partner_check_d
     waybill(&host, &["partner", "list"])
         .await?
         .says(0, &["needs attention", "contradicts the contract (1) (", ", by the-worker)"]);
-    enable(&host).await?.says(4, &["Refused", "CONTRADICTS  reading back"]);
+    enable(&host).await?.refuses(4, "Refused").says(4, &["CONTRADICTS  reading back"]);
     Ok(())
 }
 
@@ -87,10 +87,11 @@ async fn del_05_a_destination_is_not_enabled_if_its_server_does_not_report_what_
         Ok(found)
     };
     assert_eq!(found().await?, ["acknowledgment", "time_proves_overwrite"]);
-    enable(&host).await?.says(
-        4,
-        &["Refused", "CONTRADICTS  acknowledgment", "answers/{key}.txt", "CONTRADICTS  time_proves_overwrite"],
-    );
+    // The destination must stay enabled here, and only the superseded command checks one that is not disabled.
+    waybill(&host, &["partner", "enable", "acme", "--reason", "confirmed"])
+        .await?
+        .refuses(4, "Refused")
+        .says(4, &["CONTRADICTS  acknowledgment", "answers/{key}.txt", "CONTRADICTS  time_proves_overwrite"]);
     // An attempt does not send either, and marks the destination as needing attention.
     let (worker, dispatcher) = (host.worker().await?, host.dispatcher().await?);
     host.create().await?;
@@ -103,7 +104,7 @@ async fn del_05_a_destination_is_not_enabled_if_its_server_does_not_report_what_
     server.set_behaviour(Behaviour { sizes: false, ..Behaviour::default() });
     let sizes = found().await?;
     assert!(sizes.contains(&"name_and_size_identify".to_owned()), "{sizes:?}");
-    enable(&host).await?.says(4, &["Refused", "CONTRADICTS  name_and_size_identify"]);
+    enable(&host).await?.refuses(4, "Refused").says(4, &["CONTRADICTS  name_and_size_identify"]);
     server.set_behaviour(Behaviour::default());
     assert_eq!(found().await?, [""; 0]);
     enable(&host).await?.says(0, &["Enabled"]);

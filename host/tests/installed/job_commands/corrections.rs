@@ -31,7 +31,7 @@ async fn cor_01_an_outcome_can_be_corrected_once_and_a_second_correction_is_refu
     assert_eq!(db.state(of.job).await?, "Failed/NotDelivered");
     for (from, to) in [("failed", "completed"), ("completed", "failed")] {
         let second = run(from, to, &[])?;
-        second.says(4, &["AlreadyCorrected", "only once", "by rosa"]);
+        second.refuses(4, "AlreadyCorrected").says(4, &["by rosa"]);
     }
     let told = db.waybill(&["explain", &id, "--full"])?;
     told.says(0, &["rosa corrected", "from Completed to Failed", "case 4711", "was not delivered.\""]);
@@ -45,7 +45,7 @@ async fn cor_03_a_failed_replacement_cannot_be_corrected_to_completed_while_anot
     let db = SeededDatabase::new().await?;
     let original = db.ended(NOT_DELIVERED).await?.job;
     let words = ["--cannot-upload", "its host was scrapped"];
-    let first = db.attempt(db.replaced(original, &words)?).await?;
+    let first = db.attempt(db.retried(original, &words)?).await?;
     let delivery = waybill_store::FileToAuthorize {
         job: first.job,
         ..SeededDatabase::delivery(waybill_tests::Attempt { job: original, ..first })
@@ -56,7 +56,7 @@ async fn cor_03_a_failed_replacement_cannot_be_corrected_to_completed_while_anot
     );
     assert!(db.intend(first).await?.is_written());
     assert!(db.finish(first, NOT_DELIVERED).await?.is_written());
-    let second = db.replaced(original, &words)?;
+    let second = db.retried(original, &words)?;
     let id = first.job.to_string();
     let correct = [&["settle", &id, "--outcome", "delivered", "--anyway"], &WORDS[..]].concat();
     let refused = db.waybill(&correct)?;

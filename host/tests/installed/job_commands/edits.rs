@@ -46,7 +46,7 @@ async fn edt_01_a_refused_edit_says_what_state_was_found_and_what_to_do() -> any
     refused.says(4, &[]);
     assert_eq!(refused.only_json()?["outcome"], "NoSuchDestination");
 
-    let replacement = db.replaced(failed.job, &["--cannot-upload", "its host is gone"])?;
+    let replacement = db.retried(failed.job, &["--cannot-upload", "its host is gone"])?;
     let other = db.destination(db.tenant, serde_json::json!({})).await?.to_string();
     let refused = db.waybill(&["edit", &replacement.to_string(), "--version", "1", "--destination", &other])?;
     refused.says(4, &["NotChanged", "original's destination"]);

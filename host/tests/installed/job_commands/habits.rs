@@ -17,7 +17,8 @@ async fn a_key_names_its_latest_job_and_never_changes_one_that_was_not_meant() -
     // By its id the original could be replaced again now. The repeated request and the repeated command create nothing.
     replace("Idempotency-Key: first").is(201, &[&second]);
     replace("Idempotency-Key: second").is(409, &["SeveralJobs"]);
-    for change in ["replace PO-1", "cancel PO-1", "cancel-many PO-1"] {
+    // `job retry` applies to the whole delivery, so only the superseded `job replace` refuses this key.
+    for change in ["replace PO-1", "cancel PO-1", "cancel PO-1 PO-1"] {
         api_host.run(&format!("waybill job {change} --reason r")).says(4, &["SeveralJobs", &original, &second]);
     }
     api_host.run("waybill job explain PO-1 --full").says(0, &[&format!("Job {second}:"), "acme"]);
@@ -74,13 +75,14 @@ async fn waiting_is_quiet_and_lists_and_the_audit_say_when_why_and_what_they_und
     api.get("/v1/jobs?search=on:2020-03-29&time_zone=Europe/Berlin")
         .is(200, &["on Sunday 29 March 2020 (Europe/Berlin)"]);
 
-    api_host.ok(&format!("waybill job correct sent --from completed --to failed {DECIDED} --as ada"));
-    api_host.run("waybill destination serial acme --last 4711 --reason log --as ada").says(4, &["NoSerial"]);
+    api_host.ok(&format!("waybill job settle sent --outcome not-delivered --anyway {DECIDED} --as ada"));
+    api_host.run("waybill partner serial acme --last 4711 --reason log --as ada").says(4, &["NoSerial"]);
     let entries =
         |filter: &str| api.get(&format!("/v1/audit?{filter}")).is(200, &[]).json["items"].as_array().unwrap().len();
     let filters =
         ["actor=ada", "action=job.create", "actor=ada&action=job.correct&since=1h", "before=2020-01-01", "target=sent"];
-    assert_eq!(filters.map(entries), [2, 4, 1, 0, 2]);
+    // Settling has one entry for the action, and one for the correction that is its step.
+    assert_eq!(filters.map(entries), [3, 4, 1, 0, 3]);
     let next = api.get("/v1/audit?action=job.create&limit=3").at("/next");
     assert_eq!(entries(&format!("action=job.create&cursor={next}")), 1);
     api_host.run("waybill audit --by ada --since 1h").says(0, &["Entries by “ada”, recorded since", "evidence: "]);

@@ -35,7 +35,7 @@ async fn a_delivery_has_a_receipt_that_claims_only_what_is_recorded() -> anyhow:
     let failed = acme.unsent("PO-2").await?;
     in_short(&acme, &failed, 80, &["PO-2.csv was not delivered", "upload failed: ", "waybill job retry"]);
     acme.run(&format!("waybill job receipt {failed}")).says(4, &["NoReceipt"]);
-    let replacement = acme.replace(&failed, "--only-if-unsent");
+    let replacement = acme.retry(&failed, "--only-if-unsent");
     acme.becomes(&replacement, "Completed").await?;
     in_short(&acme, &failed, 80, &["to /PO-2.csv: 2 rows", "retry delivered"]).omits(&["Next:"]);
     acme.explain(&failed).omits(&["had our file"]);
@@ -87,6 +87,6 @@ async fn a_job_whose_attempts_are_exhausted_says_why_and_can_be_retried_without_
     db.explain(of.job)?.says(0, &["AttemptsExhausted", "failed: the spool is full."]);
     let story = db.waybill(&["explain", &of.job.to_string(), "--json"])?.only_json()?;
     assert!(story["notes"][0] == "The spool is full." && story["recommended"]["is_first_sending"] == true, "{story}");
-    db.replaced(of.job, &["--only-if-unsent"])?;
+    db.retried(of.job, &["--only-if-unsent"])?;
     Ok(())
 }

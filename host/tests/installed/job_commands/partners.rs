@@ -22,8 +22,12 @@ pub async fn check(host: &InProcessHost) -> anyhow::Result<CommandOutput> {
     waybill(host, &["partner", "check", &DESTINATION.to_string()]).await
 }
 
+/// Disables the destination and resumes it, which enables it only if its last server check allows that. No new check is
+/// made.
 pub async fn enable(host: &InProcessHost) -> anyhow::Result<CommandOutput> {
-    waybill(host, &["partner", "enable", &DESTINATION.to_string(), "--reason", "the partner confirmed"]).await
+    let id = DESTINATION.to_string();
+    waybill(host, &["partner", "disable", &id, "--reason", "not yet"]).await?.says(0, &[]);
+    waybill(host, &["partner", "resume", &id, "--anyway", "--reason", "the partner confirmed", "--json"]).await
 }
 
 /// A host that delivers to the in-process server. The server's password file is in `directory`.
@@ -44,7 +48,6 @@ pub fn against(report: &Value) -> Vec<String> {
 async fn plg_01_a_partner_is_checked_shown_and_enabled() -> anyhow::Result<()> {
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
-    waybill(&host, &["partner", "disable", "acme", "--reason", "not yet"]).await?.says(0, &[]);
     enable(&host).await?.says(0, &["Enabled"]);
     waybill(&host, &["partner", "list"]).await?.says(0, &["acme", &DESTINATION.to_string(), "ready", "not checked"]);
 
@@ -113,7 +116,7 @@ async fn plg_01_a_directory_is_checked_shown_and_enabled_as_a_server_is() -> any
     check(&host).await?.says(4, &["NotPossible", "outbox", "does not exist"]);
     std::fs::create_dir(&outbox)?;
     check(&host).await?.says(5, &["NotPossible", "outbox", ".mounted"]);
-    enable(&host).await?.says(4, &["Refused", "is not mounted"]);
+    enable(&host).await?.refuses(4, "Refused").says(4, &["is not mounted"]);
     std::fs::write(outbox.join(".mounted"), b"")?;
     let checked = check(&host).await?;
     checked.says(
@@ -149,7 +152,7 @@ async fn del_05_a_store_that_overwrites_despite_the_condition_is_detected_and_on
     let replaces = check(&host).await?;
     replaces.says(4, &["CONTRADICTS  publish:", "If-None-Match"]);
     assert!(!replaces.said.contains("exclusive_create"), "{}", replaces.said);
-    enable(&host).await?.says(4, &["Refused", "CONTRADICTS  publish:"]);
+    enable(&host).await?.refuses(4, "Refused").says(4, &["CONTRADICTS  publish:"]);
     store.set_manners(Manners { has_bucket: false, ..Manners::default() });
     check(&host).await?.says(4, &["NotPossible", "no bucket", "`bucket`"]);
 
@@ -199,12 +202,12 @@ async fn plg_01_disabling_and_enabling_a_destination_is_audited_with_who_and_why
     assert_eq!((off.0.as_str(), off.1.as_str(), off.2.as_str()), ("rosa", "disable_destination", id.as_str()));
     assert_eq!((&off.3["reason"], &off.3["was_enabled"]), (&Value::from("they move their server"), &Value::Bool(true)));
     assert_eq!((on.1.as_str(), &on.3["was_enabled"]), ("enable_destination", &Value::Bool(false)));
-    for command in ["enable", "disable"] {
+    for command in ["resume", "disable"] {
         let other = uuid::Uuid::nil().to_string();
         waybill(&host, &["partner", command, &other, "--reason", "why"]).await?.says(3, &["NotFound"]);
         waybill(&host, &["partner", command, &id, "--reason", " "]).await?.says(2, &["empty"]);
-        waybill(&host, &["partner", command, &id]).await?.says(2, &["--reason"]);
     }
+    waybill(&host, &["partner", "disable", &id]).await?.says(2, &["--reason"]);
     Ok(())
 }
 
@@ -230,13 +233,13 @@ async fn plg_01_a_destination_is_named_by_its_id_or_by_its_name() -> anyhow::Res
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let name = "acme";
     waybill(&host, &["partner", "check", name]).await?.says(0, &["Agrees"]);
-    for command in ["disable", "enable"] {
-        waybill(&host, &["partner", command, name, "--reason", "why"]).await?.says(0, &["ed: "]);
+    for (command, outcome) in [("disable", "Disabled"), ("resume", "Enabled")] {
+        waybill(&host, &["partner", command, name, "--reason", "why", "--json"]).await?.says(0, &[outcome]);
         let nobodys = waybill(&host, &["partner", command, "nobody's", "--reason", "why", "--json"]).await?;
         nobodys.says(3, &["NotFound", "nobody's", "waybill partner list"]);
     }
-    waybill(&host, &["destination", "resume", name]).await?.says(0, &["already ready"]);
-    waybill(&host, &["destination", "resume", "nobody's"]).await?.says(3, &["NotFound", "nobody's"]);
+    waybill(&host, &["partner", "resume", name]).await?.says(0, &["already ready"]);
+    waybill(&host, &["partner", "resume", "nobody's"]).await?.says(3, &["NotFound", "nobody's"]);
     let created = waybill(&host, &["job", "create", "--destination", name, "--json"]).await?;
     created.says(0, &["delivery_key"]);
     let job = created.only_json()?["job"].as_str().context("it has no id")?.to_owned();
@@ -279,9 +282,9 @@ async fn plg_01_a_check_of_a_different_server_does_not_allow_enabling_the_destin
     };
     join(&moved).await?;
     waybill(&host, &["partner", "list"]).await?.says(0, &["disabled", "not checked"]);
-    enable(&host).await?.says(4, &["Refused", "not been checked", "waybill partner check"]);
+    enable(&host).await?.refuses(4, "Refused").says(4, &["not been checked", "waybill partner check"]);
     check(&host).await?.says(4, &["CONTRADICTS  publish:", "RENAME replaces"]);
-    enable(&host).await?.says(4, &["Refused", "RENAME replaces"]);
+    enable(&host).await?.refuses(4, "Refused").says(4, &["RENAME replaces"]);
 
     join(&first).await?;
     waybill(&host, &["partner", "list"]).await?.says(0, &["agrees (", ", by rosa)"]);
@@ -308,7 +311,7 @@ async fn plg_08_a_check_that_is_not_possible_says_why_and_reveals_no_secret() ->
         .fetch_all(&host.admin)
         .await?;
     assert_eq!(problems.len(), 2, "{problems:?}");
-    enable(&host).await?.says(4, &["Refused", "last check", "cannot be reached"]);
+    enable(&host).await?.refuses(4, "Refused").says(4, &["last check", "cannot be reached"]);
     for said in [&refused.said, &unreachable.said].into_iter().chain(&problems) {
         assert!(!said.contains("canary"), "a secret was told: {said}");
     }

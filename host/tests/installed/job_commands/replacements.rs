@@ -38,7 +38,7 @@ async fn rpl_01_a_replacement_of_a_replacement_is_resolved_to_its_original() -> 
     let db = SeededDatabase::new().await?;
     let original = db.ended(NOT_DELIVERED).await?.job;
     let words = ["--cannot-upload", "its host was scrapped"];
-    let first = db.replaced(original, &words)?;
+    let first = db.retried(original, &words)?;
 
     let taken = db.waybill(&["replace", &first.to_string(), "--reason", "again", words[0], words[1]])?;
     taken.says(4, &[&format!("retried: {original}"), "SlotTaken", "Queued", &format!("waybill job explain {first}")]);

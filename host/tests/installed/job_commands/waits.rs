@@ -12,10 +12,11 @@ async fn server_limits_and_recovery_mode_are_shown_as_the_reason_for_a_wait_ever
     acme.delivered("first").await?;
     let second = acme.create("second");
     acme.database.pass("2 hours").await?;
-    for command in ["job explain second", "job list", "job show second", "doctor"] {
+    for command in ["job explain second", "job list", "doctor"] {
         let said = acme.run(&format!("waybill {command} --json")).said;
         assert!(said.contains(RATE), "{command}: {said}");
     }
+    acme.admin.get("/v1/jobs/second").is(200, &[RATE]);
     acme.admin
         .get(&format!("/v1/jobs/{second}/events"))
         .is(200, &["rate_limited", "\"until\"", "\"ended_by\":\"waybill\""]);

@@ -83,7 +83,7 @@ async fn an_operator_closes_a_waiting_or_refused_delivery() -> anyhow::Result<()
     for (key, person, state) in [("a", &otto, "canceled"), ("b", &anna, "rejected"), ("c", &both, "rejected")] {
         acme.create(key);
         refuse(&acme, person, key).await?;
-        assert_eq!(show(&acme, key)["file_state"], state);
+        assert_eq!(acme.listed(key)["file_state"], state);
     }
     // Files that were canceled or not approved are not late.
     assert_eq!(acme.run("waybill status --destination acme --json").json()["last_days"]["punctuality"]["files"], 0);
@@ -131,7 +131,7 @@ async fn a_file_that_was_already_rebuilt_under_another_key_is_not_built_once_mor
     approve(&acme, &acme.client("anna --role approver").environment(), "june-retry").await?;
 
     assert_eq!(
-        (delivery_state(&acme, "june"), show(&acme, "june")["file_state"].clone()),
+        (delivery_state(&acme, "june"), acme.listed("june")["file_state"].clone()),
         ("partial".into(), "canceled".into())
     );
     acme.explain("june").omits(&["job create", "job retry"]);

@@ -21,6 +21,7 @@ pub(super) fn add_row(acme: &SftpPartner) {
     acme.ok("psql $DB -c 'INSERT INTO source.rows SELECT max(n) + 1 FROM source.rows'");
 }
 
+/// Only the superseded `job show` has the serial number of any job, its resends and `differs_from_earlier` as values.
 pub(super) fn show(acme: &SftpPartner, job: &str) -> Value {
     acme.ok(&format!("waybill job show {job} --json")).json()
 }
@@ -51,7 +52,9 @@ async fn a_resend_has_the_same_bytes_and_number_and_overwrites_nothing() -> anyh
     acme.ok("waybill partner disable acme --reason later");
     let again = resend(&acme, &too_early);
     acme.run("waybill job resend a --reason twice").says(4, &["ResendOpen", &again]);
-    acme.run(&format!("waybill job edit {again} --version 1 --scope x=1")).says(4, &["NotChanged", "already built"]);
+    acme.run(&format!("waybill job edit {again} --version 1 --scope x=1"))
+        .refuses(4, "NotChanged")
+        .says(4, &["already built"]);
     acme.ok("waybill partner resume acme --reason now");
     acme.becomes(&again, "Completed").await?;
     let said = acme.explain(&too_early).says(0, &["a/resend-2, which was delivered"]).said;
@@ -131,7 +134,7 @@ async fn a_replacement_sends_the_kept_file_unless_it_is_rebuilt_and_then_reports
     acme.until("psql $DB -Atc 'SELECT revision FROM destinations'", "12").await?;
     add_row(&acme);
     acme.explain(&kept).says(0, &["sent unchanged"]);
-    let same = acme.replace(&kept, "");
+    let same = acme.retry(&kept, "");
     acme.becomes(&same, "Completed").await?;
     assert_eq!(acme.server.read("/kept.csv").unwrap(), ONE_ROW);
     assert_eq!(show(&acme, &same)["differs_from_earlier"], false);
@@ -141,7 +144,7 @@ async fn a_replacement_sends_the_kept_file_unless_it_is_rebuilt_and_then_reports
     acme.run(&format!("waybill job retry {anew} --reason lost --cannot-upload over --file-removed --build-anew"))
         .says(0, &["from current data"]);
     acme.until("waybill job explain anew", "2 rows instead of 1").await?;
-    acme.until("waybill job show anew --json", "\"status\": \"Completed\"").await?;
+    acme.until("waybill job explain anew --json", "\"state\": \"Completed\"").await?;
     assert_eq!(show(&acme, "anew")["differs_from_earlier"], true);
 
     let inspected = acme.ok("waybill plugin inspect partners/acme --json").json();

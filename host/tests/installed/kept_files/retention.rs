@@ -21,7 +21,7 @@ async fn a_kept_file_outlasts_its_retention_period_while_it_is_needed_and_a_purg
     acme.explain(&dismissed).says(0, &["from current data"]);
 
     add_row(&acme);
-    acme.becomes(&acme.replace(&needed, ""), "Completed").await?;
+    acme.becomes(&acme.retry(&needed, ""), "Completed").await?;
     assert_eq!(acme.server.read("/needed.csv").unwrap(), ONE_ROW);
 
     acme.edit("partners/acme/destinations.toml", "keep_files = '1s'", "keep_files = '1h'");
@@ -53,7 +53,7 @@ async fn a_job_waits_while_file_storage_is_full_and_does_not_use_up_its_attempts
     );
     let _host = acme.host().await?;
     let job = acme.create("a");
-    acme.until(&format!("waybill job show {job} --json"), "\"attempts\": 2").await?;
+    acme.until("waybill job list --key a --json", "\"attempts\": 2").await?;
     acme.tells(&job, "file storage failed").await?;
     assert_eq!(acme.publishes("a"), 0);
     acme.ok("psql $DB -c 'DROP TRIGGER is_full ON upload_chunks'");

@@ -122,10 +122,11 @@ async fn set_02_a_cancellation_stops_a_whole_set_or_none_of_it() -> anyhow::Resu
     let said =
         acme.run("waybill job explain half; waybill status").says(4, &["1 of 4 files", "only part of the set"]).said;
     assert!(!said.contains("half was canceled"), "{said}");
-    acme.run("waybill job replace half --reason again").says(4, &["set of files has ended", "a second time"]);
-    acme.run("waybill job release half --reason dropped").says(0, &["is not used again"]);
+    acme.run("waybill job replace half --reason again")
+        .refuses(4, "NotReplaceable")
+        .says(4, &["set of files has ended", "a second time"]);
+    acme.run("waybill job give-up half --reason 'they removed it'").says(0, &["is not used again"]);
     acme.becomes(&next, "Completed").await?;
-    acme.ok("waybill job dismiss half --reason 'they removed it'");
 
     assert_eq!(["early", "late", "half"].map(|key| publishes(&acme, key)), [[0; 4], [1; 4], [1, 0, 0, 0]]);
     acme.until("psql $DB -Atc \"SELECT 'stored: ' || count(*) FROM upload_chunks\"", "stored: 0").await.map(drop)
@@ -180,7 +181,7 @@ async fn an_automatic_retry_completes_a_set_and_recovery_mode_covers_each_of_its
     acme.until("waybill job explain b", "--file-removed").await?;
     acme.server.collect("/b-orders.csv");
     acme.ok("waybill partner disable acme --reason backup");
-    let orders = acme.replace("b", "--file-removed");
+    let orders = acme.retry("b", "--file-removed");
     acme.ok("pg_dump --clean $DB >dump.sql");
     let look = Gate::default();
     let mut wait = Some(Fault::Wait(look.clone()));
@@ -192,7 +193,7 @@ async fn an_automatic_retry_completes_a_set_and_recovery_mode_covers_each_of_its
 
     acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql");
     let _host = acme.host().await?;
-    acme.ok("waybill partner enable acme --reason restored");
+    acme.ok("waybill partner resume acme --reason restored");
     acme.run("waybill database show").says(0, &[&orders, &set]);
     acme.run(&format!("waybill job look {orders}")).says(0, &["b-orders.csv"]);
     acme.ok(&format!("waybill job settle {orders} --outcome delivered {DECIDED}"));

@@ -49,9 +49,9 @@ async fn monthly_totals_stay_correct_through_replacements_resends_unknown_outcom
     acme.delivered("=a").await?;
     acme.ok("waybill job resend =a --name copy.csv --reason lost --wait");
     add(3, 1000);
-    acme.becomes(&acme.replace(&acme.unsent("b").await?, ""), "Completed").await?;
+    acme.becomes(&acme.retry(&acme.unsent("b").await?, ""), "Completed").await?;
     add(4, 200);
-    acme.becomes(&acme.replace(&unknown("c").await?, "--cannot-upload surely"), "Completed").await?;
+    acme.becomes(&acme.resend_anyway(&unknown("c").await?, "--cannot-upload surely"), "Completed").await?;
     add(5, 7);
     let open = unknown("d").await?;
     let (delivered, resent) = (json!(["delivered", 3, 4, ["1210", "10"]]), json!(["resent", 1, 2, ["10", "10"]]));

@@ -37,7 +37,7 @@ async fn a_file_whose_delivery_was_lost_in_a_restore_can_be_adopted_and_the_bloc
     acme.explain(&blocked).says(0, &["rosa adopted", "overwrites the adopted"]).omits(&["not delete"]);
     assert_eq!(acme.publishes("feed"), 2);
 
-    acme.becomes(&acme.replace(&blocked, ""), "Completed").await?;
+    acme.becomes(&acme.retry(&blocked, ""), "Completed").await?;
     assert!(String::from_utf8(acme.server.read("/feed.csv").unwrap())?.contains('3'));
     acme.delivered("next --scope n=4").await?;
     assert_eq!(acme.publishes("feed"), 4);
@@ -57,7 +57,7 @@ async fn another_tools_file_is_adopted_in_the_console_and_only_that_very_file_is
 
     // The other tool has run once more.
     api_host.server.put("/feed.csv", "friday")?;
-    let replacement = api_host.replace(&job, "");
+    let replacement = api_host.retry(&job, "");
     api_host.becomes(&replacement, OCCUPIED).await?;
     assert_eq!(api_host.server.read("/feed.csv"), Some("friday".into()));
     api_host.ok("echo older >older; echo newer >newer");
@@ -68,7 +68,7 @@ async fn another_tools_file_is_adopted_in_the_console_and_only_that_very_file_is
     api_host.explain(&uploaded).says(0, &["rosa adopted", "older data"]);
     // The delivered upload is removed, and the one that failed on the adopted file is kept.
     api_host.until("psql $DB -Atc \"SELECT 'removed' FROM uploads WHERE removed_at IS NOT NULL\"", "removed").await?;
-    api_host.becomes(&api_host.replace(&uploaded, ""), "Completed").await?;
+    api_host.becomes(&api_host.retry(&uploaded, ""), "Completed").await?;
     assert_eq!(api_host.server.read("/feed.csv"), Some("older\n".into()));
 
     // The adoption expired with the first delivery after it.

@@ -115,7 +115,7 @@ async fn any_recorded_cancellation_excludes_its_delivery_key_from_automatic_retr
 
     // A person can still decide otherwise, and canceling the original does not overrule that person.
     acme.ok("waybill partner disable acme --reason later");
-    let by_hand = acme.replace(&late, "");
+    let by_hand = acme.retry(&late, "");
     cancel(&late).says(4, &[&format!("job {by_hand} is Queued and will still be sent")]);
     acme.ok("waybill partner resume acme --reason now");
     acme.becomes(&by_hand, "Completed").await

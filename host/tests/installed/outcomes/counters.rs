@@ -60,7 +60,7 @@ async fn a_counter_resets_by_the_date_in_the_name_and_each_date_needs_confirmati
     acme.explain(&fourth).says(0, &["left for a job of 2026-03-01"]);
     serial("--date 2026-03-01").says(0, &["No number"]);
     let host = changed(&acme, host, "last = 3", "last = 9").await?;
-    acme.becomes(&acme.replace(&fourth, ""), "Completed").await?;
+    acme.becomes(&acme.retry(&fourth, ""), "Completed").await?;
 
     acme.ok("waybill database restored --reason snapshot; waybill database accept --all --lost asked");
     let waiting = created_at(&acme, "f", early);
@@ -96,7 +96,7 @@ async fn a_counter_that_runs_out_is_reported_and_continues_once_a_reset_is_confi
     acme.run("waybill partner serial acme").says(0, &["to 999"]);
 
     let _host = changed(&acme, host, "first = 1", "first = 1, reset = 'yearly'").await?;
-    acme.becomes(&acme.replace(&stuck, ""), "Completed").await?;
+    acme.becomes(&acme.retry(&stuck, ""), "Completed").await?;
     acme.delivered("c").await?;
     let numbers = acme.server.names_in("/").into_iter().map(|name| name.chars().skip(6).collect::<String>());
     assert_eq!(numbers.collect::<Vec<_>>(), ["001.csv", "002.csv", "999.csv"]);

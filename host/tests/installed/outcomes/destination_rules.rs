@@ -43,7 +43,7 @@ async fn an_uploaded_file_is_checked_again_at_the_claim_and_a_repeated_request_g
     acme.ok("waybill partner check renamed; waybill partner resume renamed --reason now");
     for (job, why) in [
         (later.as_str(), "files = false"),
-        (&acme.replace(&unsent, ""), "files = false"),
+        (&acme.retry(&unsent, ""), "files = false"),
         (first[1]["job"].as_str().unwrap(), "1 MiB (`output_mib`"),
     ] {
         acme.becomes(job, "Rejected").await?;

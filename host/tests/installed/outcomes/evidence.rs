@@ -143,7 +143,7 @@ async fn a_delivered_file_that_changed_or_vanished_early_raises_an_alert_and_det
     }
     acme.ok(&format!("waybill job settle {emptied} --outcome not-delivered --anyway {DECIDED}"));
     acme.run(&format!("waybill job retry {emptied} --reason empty")).says(4, &["--overwrite-agreement"]);
-    acme.becomes(&acme.replace(&emptied, "--overwrite-agreement mail"), "Completed").await?;
+    acme.becomes(&acme.retry(&emptied, "--overwrite-agreement mail"), "Completed").await?;
     assert_eq!((acme.publishes("a"), acme.server.read("/a.csv")), (2, Some(CSV.into())));
     Ok(())
 }

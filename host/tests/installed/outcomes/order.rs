@@ -22,13 +22,15 @@ async fn a_serial_number_stays_with_its_key_until_job_release_and_is_reused_only
     acme.explain(&second).says(0, &[&format!("previous job, {first}")]);
     acme.run("waybill doctor").says(4, &["order_blocked", &first]);
     release(&second).says(4, &["NotBlocking"]);
-    let replacement = acme.replace(&first, "");
+    let replacement = acme.retry(&first, "");
     acme.becomes(&second, "Completed").await?;
     assert_eq!([&replacement, &canceled, &second].map(|job| serial(job)), [Some(1), None, Some(2)]);
 
     let (dropped, third) = (acme.unsent("d").await?, acme.create("e"));
     release(&dropped).says(0, &["Released", "number, 3"]);
-    acme.run(&format!("waybill job replace {dropped} --reason again")).says(4, &["because rosa"]);
+    acme.run(&format!("waybill job replace {dropped} --reason again"))
+        .refuses(4, "NotReplaceable")
+        .says(4, &["because rosa"]);
     acme.becomes(&third, "Completed").await?;
 
     acme.collects("N4.csv");
@@ -53,7 +55,7 @@ async fn an_empty_export_replaces_a_full_file_only_once_a_person_approves() -> a
     let acme = counting(&[KEEPS, REUSED], "").await?;
     let _host = acme.host().await?;
     let full = acme.delivered("full --scope n=2").await?;
-    assert_eq!(acme.ok(&format!("waybill job show {full} --json")).json()["rows"], 2);
+    assert_eq!(acme.ok(&format!("waybill job receipt {full} --json")).json()["rows"], 2);
     let empty = acme.create("empty --scope n=0");
     acme.run(&format!("waybill job watch {empty}")).says(4, &["`empty`"]);
     acme.run("waybill doctor").says(4, &["small_export", &empty]);

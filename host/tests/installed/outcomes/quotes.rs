@@ -72,7 +72,7 @@ async fn a_trigger_that_the_partner_removes_completes_the_job_where_that_is_agre
     acme.ok(&format!("waybill job settle {given_up} --outcome not-delivered {DECIDED}"));
     assert!(acme.server.collect("/b.csv") && acme.server.collect("/b.csv.done"));
     look.open();
-    let replacement = acme.replace(&given_up, "--file-removed");
+    let replacement = acme.retry(&given_up, "--file-removed");
     acme.becomes(&replacement, "OutcomeUnknown").await?;
     assert!(acme.server.collect("/b.csv.done"));
     acme.becomes(&replacement, "Completed").await?;

@@ -13,7 +13,7 @@ async fn a_replacement_prevents_a_late_publish_of_the_original_even_if_a_person_
     acme.server.once(When::Before, Action::Link, Fault::CutThen(late.clone()));
     let original = acme.create("a");
     acme.becomes(&original, "OutcomeUnknown").await?;
-    acme.becomes(&acme.replace(&original, "--cannot-upload surely"), "Completed").await?;
+    acme.becomes(&acme.resend_anyway(&original, "--cannot-upload surely"), "Completed").await?;
     assert!(acme.server.collect("/a.csv"));
     late.open();
     acme.server.all_answered().await?;
@@ -27,11 +27,11 @@ async fn the_acceptance_of_an_earlier_replacement_stops_the_next() -> anyhow::Re
     let _host = acme.host().await?;
     let original = acme.unsent("a").await?;
     acme.collects(".csv");
-    let first = acme.replace(&original, "");
+    let first = acme.retry(&original, "");
     acme.becomes(&first, "OutcomeUnknown").await?;
     acme.ok(&format!("waybill job settle {first} --outcome not-delivered {DECIDED}"));
     acme.server.put("/a.csv.ack", "OK a")?;
-    acme.becomes(&acme.replace(&original, "--cannot-upload surely"), "Failed/OriginalDelivered").await?;
+    acme.becomes(&acme.retry(&original, "--cannot-upload surely"), "Failed/OriginalDelivered").await?;
     acme.ok(&format!("waybill job settle {first} --outcome delivered --anyway {DECIDED}"));
     assert_eq!(acme.publishes("a"), 1);
     Ok(())
@@ -42,10 +42,10 @@ async fn the_file_of_an_earlier_replacement_is_not_taken_for_the_originals() -> 
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     let original = acme.unsent("a").await?;
-    let first = acme.replace(&original, "");
+    let first = acme.retry(&original, "");
     acme.becomes(&first, "Completed").await?;
     acme.ok(&format!("waybill job settle {first} --outcome not-delivered --anyway {DECIDED}"));
-    let second = acme.replace(&original, "--file-removed");
+    let second = acme.retry(&original, "--file-removed");
     acme.becomes(&second, "Failed/OriginalDelivered").await?;
     acme.explain(&second).says(0, &[&format!("job explain {first}"), "sent it before"]);
     assert_eq!(acme.publishes("a"), 1);
@@ -61,7 +61,7 @@ async fn an_acceptance_during_the_replacements_upload_completes_the_original_and
     let original = acme.create("a");
     acme.becomes(&original, "OutcomeUnknown").await?;
     let upload = acme.hold_close(".part");
-    let replacement = acme.replace(&original, "--cannot-upload surely");
+    let replacement = acme.resend_anyway(&original, "--cannot-upload surely");
     upload.reached().await?;
     acme.server.put("/a.csv.ack", "OK a")?;
     acme.becomes(&original, "Completed").await?;
@@ -77,7 +77,7 @@ async fn an_original_that_never_passed_the_publish_fence_does_not_block_its_repl
     let _host = acme.host().await?;
     let original = acme.unsent("a").await?;
     acme.server.always(When::Before, Action::Read, Fault::refuse(3, "write only"));
-    acme.becomes(&acme.replace(&original, ""), "Completed").await?;
+    acme.becomes(&acme.retry(&original, ""), "Completed").await?;
     assert_eq!(acme.publishes("a"), 1);
     Ok(())
 }
@@ -112,7 +112,7 @@ async fn a_bulk_retry_replaces_only_jobs_whose_files_cannot_have_arrived() -> an
     let sent = acme.delivered("c").await?;
     assert!(acme.server.collect("/c.csv"));
     acme.ok(&format!("waybill job settle {sent} --outcome not-delivered --anyway {DECIDED}"));
-    let bulk = "waybill job replace-unsent --destination acme --reason fixed";
+    let bulk = "waybill job retry --destination acme --reason fixed";
     acme.run(&format!("{bulk} --since 2999-01-01T00:00:00Z")).says(0, &["Created: 0 jobs"]);
     acme.run(&format!("{bulk} --dry-run")).says(0, &["DryRun: 2 jobs", &unsent[0], &unsent[1]]);
     acme.run(bulk).says(0, &["Created: 2 jobs"]);
@@ -130,10 +130,11 @@ async fn automatic_retries_cover_only_later_unsent_jobs_keep_to_their_limit_and_
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     acme.unsent("earlier").await?;
-    let order = "waybill destination standing-order acme";
-    acme.run(order).says(0, &["NoOrder"]);
-    acme.run(&format!("{order} --times 11 --reason flaky")).says(2, &["0..=10"]);
-    acme.run(&format!("{order} --times 1 --reason flaky --as ida")).says(0, &["InForce"]);
+    let shown = acme.ok("waybill partner show acme --json").json();
+    assert_eq!(shown["destination"].get("standing_order"), Some(&serde_json::Value::Null));
+    let retry = "waybill job retry --destination acme";
+    acme.run(&format!("{retry} --automatically 11 --reason flaky")).says(2, &["0..=10"]);
+    acme.run(&format!("{retry} --automatically 1 --reason flaky --as ida")).says(0, &["InForce"]);
     let sent = acme.delivered("sent").await?;
     assert!(acme.server.collect("/sent.csv"));
     acme.ok(&format!("waybill job settle {sent} --outcome not-delivered --anyway {DECIDED}"));
@@ -149,7 +150,7 @@ async fn automatic_retries_cover_only_later_unsent_jobs_keep_to_their_limit_and_
     acme.tells(&acme.unsent("once").await?, "delivered the file").await?;
     let counts = ["earlier", "sent", "twice", "once"].map(|key| (jobs(key).len(), acme.publishes(key)));
     assert_eq!(counts, [(1, 0), (1, 1), (2, 0), (2, 1)]);
-    acme.run(&format!("{order} --times 0 --reason fixed")).says(0, &["NoOrder"]);
+    acme.run(&format!("{retry} --automatically 0 --reason fixed")).says(0, &["NoOrder"]);
     Ok(())
 }
 
@@ -162,14 +163,14 @@ async fn an_acceptance_that_fits_two_attempts_stops_a_third_before_or_during_its
         let accept = || acme.server.put(&format!("/{key}.csv.ack"), format!("OK {key}"));
         let original = acme.create(key);
         acme.becomes(&original, "OutcomeUnknown").await?;
-        let first = acme.replace(&original, "--cannot-upload surely");
+        let first = acme.resend_anyway(&original, "--cannot-upload surely");
         acme.becomes(&first, "OutcomeUnknown").await?;
         acme.ok(&format!("waybill job settle {first} --outcome not-delivered {DECIDED}"));
         let upload = (key == "during").then(|| acme.hold_close(".part"));
         if upload.is_none() {
             accept()?;
         }
-        let second = acme.replace(&original, "--cannot-upload surely");
+        let second = acme.resend_anyway(&original, "--cannot-upload surely");
         if let Some(upload) = upload {
             upload.reached().await?;
             accept()?;

@@ -77,7 +77,7 @@ async fn the_wait_for_a_name_also_applies_to_trigger_files_and_replacements_and_
     acme.delivered("b --scope n=2").await?;
 
     // The one later check of the failed job may have seen the second file. The retry then needs `--file-removed`.
-    let replacement = acme.replace(&failed, "--file-removed");
+    let replacement = acme.retry(&failed, "--file-removed");
     acme.tells(&replacement, UNTAKEN).await?;
     assert!(acme.server.collect("/feed.csv.done"));
     assert_eq!(take(&acme), "2");

@@ -46,25 +46,27 @@ async fn prb_01_a_file_that_failed_or_was_rejected_or_refused_needs_attention_un
 
     // A dismissal covers only the failure known at the time. If a replacement fails too, the problem opens again.
     api_host.run("waybill job explain failed").says(0, &["waybill job give-up"]);
-    api_host.run("waybill job dismiss failed --reason 'sent by post'").says(0, &["1 of 1"]);
+    api_host.run("waybill job give-up failed --reason 'sent by post'").says(0, &[]);
     api_host.run("waybill job explain failed").says(0, &["rosa", "sent by post"]);
     are_open(&api_host, &["refused", "rejected"]);
     api_host.server.once(When::Before, Action::Write, Fault::Cut);
-    let second = api_host.replace(&failed, "");
+    let second = api_host.retry(&failed, "");
     api_host.becomes(&second, "Failed/NotDelivered").await?;
+    // The superseded command refuses an earlier job of the delivery. `job give-up` would give up the whole delivery.
     api_host.run(&format!("waybill job dismiss {failed} --reason stale")).says(4, &[&second]);
     are_open(&api_host, &["failed", "refused", "rejected"]);
-    api_host.becomes(&api_host.replace(&second, ""), "Completed").await?;
+    api_host.becomes(&api_host.retry(&second, ""), "Completed").await?;
     are_open(&api_host, &["refused", "rejected"]);
 
-    // An unknown outcome cannot be dismissed, not even by dismissing all problems of its destination.
+    // An unknown outcome cannot be given up, not even by giving up all problems of its destination.
     api_host.collects(".part");
     api_host.becomes(&api_host.create("unknown"), "OutcomeUnknown").await?;
+    api_host.run("waybill job give-up unknown --reason bored").refuses(4, "OutcomeUnknown");
     api_host.run("waybill job dismiss unknown --reason bored").says(4, &["may have"]);
-    api_host.run("waybill job dismiss mistyped --reason gone").says(3, &[]);
-    api_host.run("waybill job dismiss --destination acme --reason old").says(2, &["--yes"]);
-    api_host.run("waybill job dismiss --destination acme --reason old --dry-run").says(0, &["2 files"]);
-    api_host.run("waybill job dismiss --destination acme --reason old --yes").says(0, &["2 of 2"]);
+    api_host.run("waybill job give-up mistyped --reason gone").refuses(3, "NotFound");
+    api_host.run("waybill job give-up --destination acme --reason old").says(2, &["--yes"]);
+    api_host.run("waybill job give-up --destination acme --reason old --dry-run").says(0, &["2 files"]);
+    api_host.run("waybill job give-up --destination acme --reason old --yes").says(0, &["refused", "rejected"]);
     are_open(&api_host, &["unknown"]);
     assert_eq!(["failed", "refused", "rejected"].map(|key| api_host.publishes(key)), [1, 1, 0]);
 
@@ -82,23 +84,23 @@ async fn prb_01_a_file_that_failed_or_was_rejected_or_refused_needs_attention_un
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_acknowledged_finding_is_silenced_for_the_given_time_and_hides_no_other_finding() -> anyhow::Result<()> {
     let api_host = ApiHost::of(SftpPartner::new(&[KEEPS]).await?, "").await?;
-    let acknowledge = |options: &str| api_host.run(&format!("waybill doctor acknowledge {options} --reason known"));
-    acknowledge("database_settings --for 1h --matching fsync").says(0, &["1 finding", "fsync"]);
+    let snooze = |options: &str| api_host.run(&format!("waybill doctor snooze {options} --reason known"));
+    snooze("database_settings --for 1h --matching fsync").says(0, &["1 finding", "fsync"]);
     api_host
         .run("waybill doctor")
         .says(4, &["ACKNOWLEDGED database_settings\n  fsync", "PROBLEM database_settings\n  full_page"]);
-    acknowledge("database_settings --for 1h").says(0, &[]);
+    snooze("database_settings --for 1h").says(0, &[]);
     api_host.run("waybill doctor").says(0, &["by rosa, until"]);
     api_host.run("waybill status").says(0, &[]).omits(&["fsync"]);
     api_host.admin.get("/metrics").is(200, &[r#"{check="database_settings"} 0"#]);
 
-    acknowledge("disk --for 1h").says(4, &["disk"]);
-    acknowledge("undelivered --for 1h").says(4, &["DismissInstead", "waybill job explain"]);
-    acknowledge("mistyped --for 1h").says(3, &[]);
-    acknowledge("database_settings --for 2years").says(2, &["a year"]);
-    acknowledge("database_settings --withdraw --matching fsync").says(0, &[]);
+    snooze("disk --for 1h").says(4, &["disk"]);
+    snooze("undelivered --for 1h").refuses(4, "DismissInstead").says(4, &["waybill job explain"]);
+    snooze("mistyped --for 1h").says(3, &[]);
+    snooze("database_settings --for 2years").says(2, &["a year"]);
+    snooze("database_settings --withdraw --matching fsync").says(0, &[]);
     api_host.run("waybill doctor").says(4, &["PROBLEM database_settings\n  fsync"]);
-    acknowledge("database_settings --for 1s").says(0, &[]);
+    snooze("database_settings --for 1s").says(0, &[]);
     api_host.until("waybill status", "full_page_writes").await.map(drop)
 }
 
@@ -110,11 +112,11 @@ async fn dismissing_a_dispute_leaves_the_failed_replacement_of_that_job_open() -
     assert!(acme.server.collect("/a.csv"));
     acme.ok(&format!("waybill job settle {first} --outcome not-delivered --anyway {DECIDED}"));
     acme.server.once(When::Before, Action::Write, Fault::Cut);
-    let second = acme.replace(&first, "--cannot-upload ended --file-removed");
+    let second = acme.retry(&first, "--cannot-upload ended --file-removed");
     acme.becomes(&second, "Failed/NotDelivered").await?;
     acme.server.put("/a.csv.ack", "OK a")?;
     acme.until(&format!("waybill job look {first} || true; waybill status"), "Disputed: ").await?;
-    acme.run(&format!("waybill job dismiss {first} --reason stale")).says(0, &["Another job"]);
+    acme.run(&format!("waybill job give-up {first} --reason stale")).says(0, &["Another job"]);
     acme.run("waybill doctor").says(4, &[&second]);
     Ok(())
 }

@@ -184,7 +184,7 @@ async fn an_upload_without_a_commit_is_asked_about_before_it_fails_or_starts_aga
     acme.becomes(&acme.create_at("tus", "later"), "Failed/NotDelivered").await?;
     is_complete.store(true, Ordering::SeqCst);
     acme.run("waybill partner resume tus");
-    acme.becomes(&acme.replace("later", ""), "Failed/OriginalDelivered").await?;
+    acme.becomes(&acme.retry("later", ""), "Failed/OriginalDelivered").await?;
 
     let reply = Gate::default();
     completes_early(&api, 2).store(true, Ordering::SeqCst);

@@ -63,7 +63,8 @@ async fn the_check_finds_a_server_that_removes_what_is_read_and_names_the_settin
     acme.until("waybill partner list --tenant main", "read_back_mib = 0").await?;
     let check = acme.run("waybill partner check once").says(4, &["read_back_mib = 0", "by a hard link;"]);
     assert!(!check.said.contains("staging"), "{}", check.said);
-    acme.run("waybill partner enable once --reason hope").says(4, &["only download"]);
+    acme.run("waybill partner enable once --reason hope").refuses(4, "Refused").says(4, &["only download"]);
+    acme.run("waybill partner resume once --reason hope").refuses(4, "CheckFailed").says(4, &["only download"]);
 
     stop_reading_back(&acme, "once").await?;
     acme.ok("waybill partner check once; waybill partner resume once");
@@ -102,7 +103,7 @@ async fn del_13_a_file_that_vanishes_when_it_is_read_back_is_not_delivered_and_s
     let look = acme.until(&format!("waybill job look {lost}"), "job is OutcomeUnknown").await?;
     assert!(!look.said.contains("agreed to keep"), "{}", look.said);
     acme.ok(&format!("waybill job settle {lost} --outcome not-delivered {DECIDED}"));
-    acme.tells(&acme.replace(&lost, ""), "After sending").await?;
+    acme.tells(&acme.retry(&lost, ""), "After sending").await?;
     assert_eq!(acme.ok("cat theirs/inbox/[ab].csv").stdout, CSV.repeat(2));
     assert_eq!(server.count("read /inbox/"), 1);
     Ok(())

@@ -158,8 +158,8 @@ async fn an_idempotency_key_at_an_api_belongs_to_one_tenant_and_one_content() ->
     assert!(second.contains("Another tenant") && second.contains("key \"day\""), "{second}");
     assert_eq!(api.commits("day").len(), 1);
 
-    let replace = |key: &str| acme.replace(key, "--tenant main --build-anew --cannot-upload ended --file-removed");
-    acme.becomes(&replace("day"), "Completed").await?;
+    let retry = |key: &str| acme.retry(key, "--tenant main --build-anew --cannot-upload ended --file-removed");
+    acme.becomes(&retry("day"), "Completed").await?;
     let sent = api.log().into_iter().find(|logged| logged.imported.is_some()).unwrap().request;
     let digest = Sha256(sha2::Sha256::digest(&sent.body).into()).to_string();
     assert_eq!(key_of(&sent), Some(format!("day-{digest:.12}").as_str()));
@@ -168,7 +168,7 @@ async fn an_idempotency_key_at_an_api_belongs_to_one_tenant_and_one_content() ->
     acme.ok(
         "waybill job settle arrived --tenant main --outcome not-delivered --anyway --reason mistaken --evidence call",
     );
-    acme.becomes(&replace("arrived"), "Failed/OriginalDelivered").await?;
+    acme.becomes(&retry("arrived"), "Failed/OriginalDelivered").await?;
     assert_eq!(api.log().iter().filter(|logged| logged.imported.is_some()).count(), 2);
     Ok(())
 }

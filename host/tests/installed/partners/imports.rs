@@ -131,7 +131,7 @@ async fn only_a_jobs_own_id_settles_it_and_stops_its_replacement_also_after_a_re
     api.replies_once("GET /imports/imp2/errors", &json!({}));
     acme.becomes(&send(&acme, "there"), "Completed").await?;
     acme.ok("waybill job settle there --outcome not-delivered --anyway --reason mistaken --evidence call");
-    acme.becomes(&acme.replace("there", "--cannot-upload ended --file-removed"), "Failed/OriginalDelivered").await?;
+    acme.becomes(&acme.retry("there", "--cannot-upload ended --file-removed"), "Failed/OriginalDelivered").await?;
     assert_eq!(api.state().imports.len(), 3);
     Ok(())
 }

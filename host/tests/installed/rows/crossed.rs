@@ -41,7 +41,7 @@ async fn dismissing_a_disputed_file_that_the_partner_acknowledged_does_not_make_
     acme.until("waybill job look a; waybill job explain a", "Clear this up").await?;
     acme.until("waybill status", "Disputed").await?;
     acme.explain("a").omits(&["job create"]);
-    acme.ok("waybill job dismiss a --reason seen");
+    acme.ok("waybill job give-up a --reason seen");
     assert_eq!(crate::kept_files::set_faults::delivery_state(&acme, "a"), "unknown", "a script would send it again");
     add(&acme, 3);
     assert_eq!(next_file(&acme, "b").await?, [3]);
@@ -63,7 +63,7 @@ async fn a_file_built_before_the_row_key_was_set_is_not_replaced_by_one_with_oth
     let _host = acme.host().await?;
     acme.ok("waybill row skip acme --all --reason sent-before; waybill partner resume acme --rows-complete --reason skipped");
     add(&acme, 3);
-    let replacement = acme.replace(&unknown, "--cannot-upload surely");
+    let replacement = acme.resend_anyway(&unknown, "--cannot-upload surely");
     acme.becomes(&replacement, "Failed/BuildFailed").await?;
     acme.explain(&replacement).says(0, &["had this row_key"]);
     assert_eq!((acme.server.read("/a.csv"), next_file(&acme, "b").await?), (None, vec![3]));

@@ -38,8 +38,7 @@ fn number_pieces(acme: &SftpPartner) {
 }
 
 fn only_problem(acme: &SftpPartner, run: &str) -> String {
-    let shown = acme.ok(&format!("waybill job show {run} --json")).json();
-    shown["pieces"]["problems"][0]["delivery_key"].as_str().unwrap().to_owned()
+    acme.listed(run)["pieces"]["problems"][0]["delivery_key"].as_str().unwrap().to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -64,7 +63,7 @@ async fn the_journal_entry_of_a_piece_does_not_read_the_other_pieces() -> anyhow
     let host = acme.host().await?;
     acme.ok(&format!("{RUN} mon"));
     host.stop();
-    let piece = acme.ok("waybill job show mon-p1 --json").json()["job"].as_str().unwrap().to_owned();
+    let piece = acme.ok("waybill job explain mon-p1 --json").json()["job"].as_str().unwrap().to_owned();
     // A worker has these settings, and soon keeps a generic plan.
     let statements = format!(
         "SET enable_seqscan = off; SET plan_cache_mode = force_generic_plan; \
@@ -89,7 +88,7 @@ async fn each_order_gets_its_file_and_the_run_is_one_line_that_is_green_only_whe
     acme.ok("waybill job list").says(0, &["2 of 3 delivered"]).omits(&["mon-p"]);
     let missing = only_problem(&acme, "mon");
     acme.ok(&format!("waybill job settle {missing} --outcome not-delivered {DECIDED}"));
-    assert_eq!(acme.ok("waybill job show mon --json").json()["file_state"], "failed");
+    assert_eq!(acme.listed("mon")["file_state"], "failed");
 
     // The failed piece keeps its rows.
     add(&acme, 4);

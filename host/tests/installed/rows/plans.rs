@@ -113,7 +113,7 @@ async fn rows_that_were_refused_in_an_abandoned_set_still_need_a_decision() -> a
     answer(&acme, "more", "file,row,result,reason\na-1.csv,2,refused,closed\na-2.csv,6,refused,closed\n").await?;
     let give_up =
         |job: &str| acme.run(&format!("waybill job give-up {job} --rows written-off --reason 'paid by hand'"));
-    give_up("a/1").says(4, &["RowsOwed", "whole set"]);
+    give_up("a/1").refuses(4, "RowsOwed").says(4, &["whole set"]);
     give_up("a").says(0, &["2 refused rows (total 20)"]);
     acme.run("waybill partner balance acme").says(0, &["8 skipped"]).omits(&["refused"]);
     acme.until("waybill status", "Nothing needs attention").await.map(drop)
@@ -187,7 +187,7 @@ async fn a_set_that_was_built_again_does_not_wait_for_its_own_files() -> anyhow:
     sql(&acme, "UPDATE source.payments SET payee = 'Lucja'");
     acme.server.put("/a-2.csv", "a stranger's file")?;
     acme.ok("waybill job retry a --reason fixed");
-    acme.until("waybill job show a/2 --json", "FinalNameOccupied").await?;
+    acme.until("waybill job explain a/2 --json", r#""state": "Failed/FinalNameOccupied""#).await?;
 
     let story = acme.ok("waybill job explain a/2 --json").json();
     assert_eq!(story["keyed_rows"]["owed"]["counts"], json!({}));
@@ -220,7 +220,7 @@ async fn set_without_proof() -> anyhow::Result<(SftpPartner, Process)> {
     acme.edit(MANIFEST, "[options]", "[limits]\nread_back_mib = 0\n[options]");
     let host = acme.host().await?;
     acme.create("a");
-    acme.until("waybill job show a/1 --json", "OutcomeUnknown").await?;
+    acme.until("waybill job explain a/1 --json", r#""state": "OutcomeUnknown""#).await?;
     acme.ok(&format!("waybill job settle a/1 --outcome delivered {DECIDED}"));
     acme.becomes("a/2", "OutcomeUnknown").await.map(|()| (acme, host))
 }
@@ -258,13 +258,13 @@ async fn retrying_a_refused_file_does_not_hide_another_file_that_blocks_its_set(
     acme.edit(MANIFEST, "publishes_whole = true", "publishes_whole = false");
     acme.edit(MANIFEST, "[options]", "[limits]\nread_back_mib = 0\n[options]");
     let _host = acme.host().await?;
-    let state_of_set = || acme.ok("waybill job show a --json").json()["file_state"].clone();
+    let state_of_set = || acme.listed("a")["file_state"].clone();
     acme.create("a");
-    acme.until("waybill job show a/1 --json", "OutcomeUnknown").await?;
+    acme.until("waybill job explain a/1 --json", r#""state": "OutcomeUnknown""#).await?;
     acme.ok(&format!("waybill job settle a/1 --outcome delivered {DECIDED}"));
     acme.becomes("a/2", "OutcomeUnknown").await?;
     acme.ok("waybill answer add --job a/1 --result refused --reason phoned");
-    acme.until("waybill job show a --json", "\"contradicted\"").await?;
+    acme.until("waybill job list --key a --json", "\"contradicted\"").await?;
     acme.ok("waybill job retry a/1 --reason corrected");
 
     assert_eq!(state_of_set(), "unknown");

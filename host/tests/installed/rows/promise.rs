@@ -27,13 +27,13 @@ async fn row_01_rows_of_a_failed_file_are_sent_in_the_next_file_or_in_its_kept_c
     add(&acme, 3);
     let failed = acme.unsent("c").await?;
     add(&acme, 4);
-    acme.becomes(&acme.replace(&failed, ""), "Completed").await?;
+    acme.becomes(&acme.retry(&failed, ""), "Completed").await?;
     assert_eq!(ids(&acme, "c"), [3]);
 
     let failed = acme.unsent("d").await?;
     assert_eq!(next_file(&acme, "e").await?, [4]);
     add(&acme, 5);
-    acme.becomes(&acme.replace(&failed, ""), "Completed").await?;
+    acme.becomes(&acme.retry(&failed, ""), "Completed").await?;
     assert_eq!(ids(&acme, "d"), [5]);
 
     // The partner never got the first file after all.
@@ -55,7 +55,7 @@ async fn row_01_an_unknown_outcome_blocks_its_rows_and_their_newer_versions_unti
     sql(&acme, "UPDATE source.payments SET amount = 11, at = now() WHERE id = 1");
     add(&acme, 3);
     assert_eq!(next_file(&acme, "b").await?, [3]);
-    let replacement = acme.replace(&first, "--cannot-upload surely");
+    let replacement = acme.resend_anyway(&first, "--cannot-upload surely");
     acme.becomes(&replacement, "Failed/BuildFailed").await?;
     acme.explain(&replacement).says(0, &["1 of those 2"]);
 
@@ -67,7 +67,7 @@ async fn row_01_an_unknown_outcome_blocks_its_rows_and_their_newer_versions_unti
     sql(&acme, "UPDATE source.payments SET amount = 12, at = now() WHERE id = 2");
     let second = unknown(&acme, "d").await?;
     add(&acme, 4);
-    acme.becomes(&acme.replace(&second, "--cannot-upload surely"), "Completed").await?;
+    acme.becomes(&acme.resend_anyway(&second, "--cannot-upload surely"), "Completed").await?;
     assert_eq!((lines(&acme, "d"), next_file(&acme, "e").await?), (vec!["2,12".to_owned()], vec![4]));
 
     // Everything is delivered, so the watermark has advanced, and the query does not select the row that is an hour old.
@@ -114,7 +114,7 @@ async fn row_02_an_older_version_is_not_sent_again_and_a_bad_key_fails_the_build
     acme.delivered("a").await?;
     sql(&acme, "UPDATE source.payments SET amount = 11 WHERE id = 2");
     assert_eq!(next_file(&acme, "b").await?, [2]);
-    acme.run("waybill job resend a --name again.csv --reason lost").says(4, &["newer version"]);
+    acme.run("waybill job resend a --name again.csv --reason lost").refuses(4, "Outdated");
     acme.ok("waybill job resend b --name again.csv --reason lost --wait");
 
     // Both rows with the duplicate key would be filtered out as already sent, but the build must still fail. The rows before

@@ -31,8 +31,8 @@ async fn a_new_receiver_gets_all_rows_and_one_that_has_moved_or_has_a_new_id_get
     let host = edited(&acme, host, "\"/live\"", "\"/trial\"").await?;
     acme.ok("waybill partner resume acme --answer no --reason trial");
     let host = edited(&acme, host, "\"/trial\"", "\"/live\"").await?;
-    acme.run("waybill row confirm acme --reason back").says(4, &["used before"]);
-    acme.ok("waybill row confirm acme --answer yes --reason back");
+    acme.run("waybill partner resume acme --rows-complete --reason back").says(4, &["used before"]);
+    acme.ok("waybill partner resume acme --answer yes --reason back");
     add(&acme, 3);
     let host = edited(&acme, host, "\"/live\"", "\"/moved\"").await?;
     answered(&acme, "c", "same receiver?", "yes").await?;

@@ -39,7 +39,7 @@ async fn set_01_a_newer_version_of_a_row_waits_for_the_last_file_of_the_earlier_
     acme.delivered("b").await?;
     assert_eq!(ids(&acme, "b-1"), [5]);
 
-    acme.becomes(&acme.replace("a", "--file-removed"), "Completed").await?;
+    acme.becomes(&acme.retry("a", "--file-removed"), "Completed").await?;
     acme.delivered("c").await?;
     assert_eq!(lines(&acme, "c-1"), ["1,11"]);
     acme.run("waybill partner balance acme").says(0, &["5 delivered"]).omits(&["unconfirmed"]);
@@ -152,7 +152,9 @@ async fn the_rows_of_a_set_whose_manifest_was_refused_are_not_lost() -> anyhow::
     let story = acme.ok("waybill job explain a --json").json();
     let advised = story["recommended"]["command"].as_str().expect("there is advice");
     acme.ok(&advised.replace("WHY", "advised").replace("WHERE", "mail").replace("YOU", "rosa"));
-    acme.run("waybill job give-up a --reason refused").says(4, &["a-1.csv, a-2.csv", "all-owed"]);
+    acme.run("waybill job give-up a --reason refused")
+        .refuses(4, "RowsOwed")
+        .says(4, &["a-1.csv, a-2.csv", "all-owed"]);
     acme.ok("waybill job give-up a --rows all-owed --reason discarded");
     acme.delivered("b").await?;
     assert_eq!([ids(&acme, "b-1"), ids(&acme, "b-2")], [[1, 2], [3, 4]]);

@@ -129,7 +129,7 @@ async fn a_tenant_learns_of_its_refused_settings_and_of_jobs_that_wait_for_its_l
     let tenant = acme.admin.get("/v1/tenants").at("/0/tenant");
     let own = acme.client(&format!("own --role operator --tenant {tenant}"));
     acme.ok(&format!("waybill partner add birch-bank --tenant birch --to . {ROWS} --no-check"));
-    acme.until("waybill destination list", "of birch").await?;
+    acme.until("waybill partner list --tenant birch", "birch-bank").await?;
     let other = acme.client("other --role operator --tenant birch");
 
     acme.edit(DESTINATIONS, "row_key = ['id']", "row_kye = ['id']");

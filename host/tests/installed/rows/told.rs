@@ -32,8 +32,8 @@ async fn previews_and_explanations_say_which_rows_are_sent_and_which_arrived_twi
     acme.run(&format!("waybill job settle b --outcome delivered --anyway {DECIDED}"))
         .says(0, &["2 rows arrived twice", "1, 2 of b.csv", "2, 4 of c.csv", "“c”"]);
     acme.run("waybill job explain c").says(0, &["2, 4 of c.csv", "1, 2 of b.csv", "“b”"]);
-    acme.run("waybill job show c --json").says(0, &[r#""arrived_twice": 2"#, r#""other_row": 2"#]);
-    acme.run("waybill job show a --json").says(0, &[r#""arrived_twice": 0"#]);
+    acme.run("waybill job explain c --json").says(0, &[r#""arrived_twice": 2"#, r#""other_row": 2"#]);
+    acme.run("waybill job explain a --json").says(0, &[r#""arrived_twice": 0"#]);
 
     host.stop();
     add(&acme, 1);

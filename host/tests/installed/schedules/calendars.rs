@@ -7,7 +7,7 @@ use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::{ApiHost, SftpPartner};
 
-use super::periods::{DESTINATIONS, assert_one_chain, more_files};
+use super::periods::{DESTINATIONS, assert_one_chain, more_files, schedules_with};
 
 const MANIFEST: &str = "partners/acme/partner.toml";
 const DAYS_OFF: &str = "partners/acme/days-off.csv";
@@ -59,7 +59,8 @@ async fn a_changed_calendar_moves_runs_and_expected_files_and_gives_names_and_te
 
     let api_host = ApiHost::of(acme, "").await?;
     let (acme, api) = (&api_host.acme, &api_host.admin);
-    acme.until("waybill schedule list", &day(5).to_string()).await?.says(0, &["after 2020"]);
+    schedules_with(acme, "acme", &day(5).to_string()).await?;
+    acme.run("waybill partner show acme").says(0, &["after 2020"]);
     acme.until("waybill doctor", "calendar_ends").await?;
 
     // Both runs move to one moment, and the expected file the other way.
@@ -76,7 +77,7 @@ async fn a_changed_calendar_moves_runs_and_expected_files_and_gives_names_and_te
 
     // The runs of both days move to today. Those whose new time has passed are made up for, and each moment gets one job.
     acme.edit(DESTINATIONS, "'0 0 ", "'*/2 * * ");
-    acme.until("waybill schedule list", "*/2").await?;
+    schedules_with(acme, "acme", "*/2").await?;
     let passed = now(acme)? + Duration::seconds(2);
     acme.until(&format!("test $(/usr/bin/date +%s) -gt {} && echo passed", passed.unix_timestamp()), "passed").await?;
     save(acme, &(1..=5).map(day).filter(|one| *one > passed.date()).collect::<Vec<_>>())?;
@@ -143,7 +144,7 @@ async fn a_replacement_keeps_the_name_of_a_file_that_may_have_arrived_when_the_c
     acme.delivered("b").await?;
     late.open();
     acme.server.all_answered().await?;
-    acme.becomes(&acme.replace(&original, "--cannot-upload surely"), "Failed/OriginalDelivered").await?;
+    acme.becomes(&acme.resend_anyway(&original, "--cannot-upload surely"), "Failed/OriginalDelivered").await?;
     assert_eq!(acme.server.names_in("/").iter().filter(|name| name.starts_with("a-")).count(), 1);
     Ok(())
 }

@@ -3,7 +3,7 @@
 use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::KEEPS;
 
-use super::periods::{BY_PERIOD, DESTINATIONS, assert_one_chain};
+use super::periods::{BY_PERIOD, DESTINATIONS, assert_one_chain, schedules_with};
 
 const MANIFEST: &str = "partners/acme/partner.toml";
 
@@ -38,7 +38,7 @@ async fn a_period_whose_file_name_is_taken_joins_the_next_run_and_needs_attentio
     acme.completes(4).await?;
     acme.run("waybill doctor").says(4, &["schedule_stuck"]);
     acme.edit(MANIFEST, "orders-{date}.csv", "orders-{date}-{time}.csv");
-    acme.until("waybill schedule list --json | /usr/bin/tr -d ' '", "\"problem\":null").await?;
+    schedules_with(&acme, "acme", "\"problem\":null").await?;
     acme.database.pass("6 hours").await?;
     acme.completes(5).await?;
     assert_eq!(acme.count("export_jobs"), 5);

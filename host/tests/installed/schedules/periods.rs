@@ -40,6 +40,24 @@ pub async fn assert_one_chain(acme: &SftpPartner, without_a_file: &[&Value]) -> 
     Ok(())
 }
 
+/// Waits until a destination's schedules, as compact JSON, contain this text, and returns them. The rest of
+/// `partner show` does not count, because it describes the bundle's files before a host has read them.
+pub(super) async fn schedules_with(acme: &SftpPartner, destination: &str, text: &str) -> anyhow::Result<Value> {
+    let show = format!("waybill partner show {destination} --runs 3 --json");
+    let found = wait::until(text, async || {
+        tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+        let shown: Value = serde_json::from_str(&acme.run(&show).stdout).unwrap_or_default();
+        Ok(shown.pointer("/destination/schedules").filter(|all| all.to_string().contains(text)).cloned())
+    });
+    found.await.map_err(|error| error.context(acme.run(&show).said))
+}
+
+/// Waits until the database has a schedule of acme with this name.
+pub(super) async fn has_schedule(acme: &SftpPartner, name: &str) -> anyhow::Result<Value> {
+    schedules_with(acme, "acme", &format!(r#""name":"{name}""#)).await
+}
+
+/// Only the superseded `schedule list` includes the schedules that were removed.
 fn schedules(acme: &SftpPartner) -> Value {
     acme.ok("waybill schedule list --json").json()
 }
@@ -54,11 +72,11 @@ async fn sch_01_periods_follow_each_other_through_a_rename_a_list_of_times_and_a
 
     // As a new schedule, this one would begin its first period on the first of January.
     acme.edit(DESTINATIONS, OFTEN, "[[destination.schedule]]\nname = 'yearly'\ncron = '0 0 1 1 *'\n");
-    acme.until("waybill schedule list", "acme yearly").await?;
+    has_schedule(&acme, "yearly").await?;
     assert_eq!(schedules(&acme).as_array().unwrap().len(), 1);
     let list = "[[destination.schedule]]\nname = 'listed'\ncron = ['*/4 * * * * *', '1-59/4 * * * * *']\ntime_zone = 'Asia/Kolkata'\n";
     acme.edit(DESTINATIONS, "[[destination.schedule]]\nname = 'yearly'\ncron = '0 0 1 1 *'\n", list);
-    acme.until("waybill schedule list", "acme listed").await?;
+    has_schedule(&acme, "listed").await?;
     more_files(&acme, 2).await?;
 
     acme.edit(DESTINATIONS, list, "# none\n");
@@ -67,14 +85,16 @@ async fn sch_01_periods_follow_each_other_through_a_rename_a_list_of_times_and_a
     let removed = &schedules(&acme)[0];
     assert_eq!((&removed["removed"], &removed["open_periods"][0]["start"]), (&json!(true), &removed["last_run"]));
     acme.edit(DESTINATIONS, "# none\n", OFTEN);
-    acme.until("waybill schedule list", "acme often").await?;
+    has_schedule(&acme, "often").await?;
     more_files(&acme, 2).await?;
 
     acme.edit(DESTINATIONS, OFTEN, "");
     acme.until("waybill partner show acme", "because the schedule was removed").await?;
     assert_one_chain(&acme, &[&schedules(&acme)[0]["open_periods"][0]]).await?;
-    acme.run("waybill schedule send-period acme often --reason r").says(4, &["NotOpen", "restore the schedule"]);
-    acme.ok("waybill schedule skip-period acme often --reason 'contract ended'");
+    acme.run("waybill job retry --destination acme --schedule often --reason r")
+        .refuses(4, "NotOpen")
+        .says(4, &["restore the schedule"]);
+    acme.ok("waybill job give-up --destination acme --schedule often --reason 'contract ended'");
     assert_eq!(schedules(&acme), json!([]));
     Ok(())
 }
@@ -136,8 +156,8 @@ async fn the_hour_repeated_at_the_end_of_summer_time_stays_an_open_period_if_its
     acme.ok("waybill partner disable acme --reason test; waybill database restored --reason test");
     acme.ok("waybill database accept --all --lost nothing");
     acme.ok("waybill partner resume acme --schedule hourly --last-run 2026-10-25T01:00:00+02:00 --reason test");
-    acme.until("waybill schedule list --json", "\"last_run\": \"2026-10-25T23:00:00+01:00\"").await?;
-    let open = &schedules(&acme)[0]["open_periods"];
+    let caught_up = schedules_with(&acme, "acme", r#""last_run":"2026-10-25T23:00:00+01:00""#).await?;
+    let open = &caught_up[0]["open_periods"];
     assert_eq!(
         [&open[0]["start"], &open[0]["end"], &open[1]],
         [&json!("2026-10-25T02:00:00+02:00"), &json!("2026-10-25T02:00:00+01:00"), &Value::Null]
@@ -158,7 +178,10 @@ async fn schedules_that_overlap_repeat_a_key_or_mix_day_and_weekday_get_a_warnin
     let host = acme.serve(&["acme"]).await?;
     assert!(warnings.iter().all(|warning| host.log().contains(warning)), "{}", host.log());
     acme.run("waybill doctor").says(4, &warnings).says(4, &["schedules_overlap"]);
-    acme.run("waybill schedule list").says(0, &warnings);
+    acme.run("waybill partner show acme").says(0, &warnings);
+    for warning in warnings {
+        schedules_with(&acme, "acme", warning).await?;
+    }
 
     // The schedule that stays covers the other one's time, so nothing is open.
     acme.edit(DESTINATIONS, hourly, "");
@@ -181,7 +204,7 @@ async fn sch_03_a_run_that_failed_is_sent_with_its_own_period_and_the_corrected_
 
     acme.edit(DESTINATIONS, " WHERE 1 / 0 = 1", "");
     more_files(&acme, 1).await?;
-    acme.becomes(&acme.replace(job, "--only-if-unsent"), "Completed").await?;
+    acme.becomes(&acme.retry(job, "--only-if-unsent"), "Completed").await?;
     let period = ["period_start", "period_end"].map(|bound| failed["scope"][bound].as_str().unwrap()).join(",");
     assert_eq!(files(&acme).iter().filter(|file| file.contains(&period)).count(), 1);
     Ok(())

@@ -4,7 +4,7 @@ use serde_json::json;
 use waybill_tests::sftp_partner::{KEEPS, REUSED};
 use waybill_tests::{ApiHost, SftpPartner, wait};
 
-use super::periods::{BY_PERIOD, DESTINATIONS, OFTEN, assert_one_chain, files, more_files};
+use super::periods::{BY_PERIOD, DESTINATIONS, OFTEN, assert_one_chain, files, more_files, schedules_with};
 
 const YEARLY: &str = "[[destination.schedule]]\nname = 'often'\ncron = '0 0 1 1 *'\n";
 
@@ -18,7 +18,7 @@ async fn a_preview_changes_nothing_and_an_early_run_takes_its_place_among_the_pe
     acme.ok("waybill partner add daily --to . --from-env DB --sql 'SELECT :tenant' --file-name 'd{date:%Y}.csv' --schedule '0 0 1 1 *' --no-check");
     let api_host = ApiHost::of(acme, "").await?;
     let (acme, api) = (&api_host.acme, &api_host.admin);
-    acme.until("waybill schedule list", "daily main").await?;
+    schedules_with(acme, "daily", r#""name":"main""#).await?;
 
     acme.run("waybill partner preview acme --output saved; waybill audit")
         .says(0, &["41.csv: 1 row", "since,until", "-01-01T00:00:00+00:00", "destination.preview"]);
@@ -61,9 +61,11 @@ async fn an_early_run_is_neither_overwritten_by_the_next_nor_repeated_after_a_re
 
     // The database cannot know whether a run that was lost in the restore ended at the stated time.
     acme.ok("waybill database restored --reason snapshot; waybill database accept --all --lost asked");
-    let schedule = acme.ok("waybill schedule list --json").json()[0]["name"].clone();
-    let resume = format!("waybill schedule resume acme {schedule} --reason asked --last $(/usr/bin/date -u +%FT%TZ)");
-    acme.run(&resume).says(4, &["NotARun", "Run now"]);
+    let schedule = acme.ok("waybill partner show acme --json").json()["destination"]["schedules"][0]["name"].clone();
+    let resume = format!(
+        "waybill partner resume acme --schedule {schedule} --reason asked --last-run $(/usr/bin/date -u +%FT%TZ)"
+    );
+    acme.run(&resume).refuses(4, "NotARun").says(4, &["Run now"]);
     acme.run(&format!("{resume} --exactly")).says(0, &[]);
     Ok(())
 }
@@ -80,11 +82,12 @@ async fn a_job_needs_the_parameters_of_its_query_unless_the_builder_may_supply_t
     acme.edit("partners/own/partner.toml", "[options]", "[options]\nformat = 'text'\ntemplate = 'no rows'");
     let api_host = ApiHost::of(acme, "").await?;
     let (acme, api) = (&api_host.acme, &api_host.admin);
-    acme.until("waybill destination list", "own").await?;
+    acme.until("waybill partner list --tenant main", "own").await?;
 
     let create = |more: &str| acme.run(&format!("waybill job create --destination acme --scope period_end=x {more}"));
     create("--key a --scope town=Köln --scope parts=1")
-        .says(4, &["ParameterMissing", "not use town", "--scope", "city=VALUE"]);
+        .refuses(4, "ParameterMissing")
+        .says(4, &["not use town", "--scope", "city=VALUE"]);
     create("--key a --scope city=Köln --scope parts=").says(4, &["ParameterMissing", "parts=VALUE"]);
     api.post("/v1/jobs", &json!({ "destination": "acme" }))
         .is(409, &["ParameterMissing", "city, parts, period_end", "`scope`"]);

@@ -108,7 +108,7 @@ async fn a_missed_deadline_alerts_and_an_expired_job_is_not_sent() -> anyhow::Re
     acme.becomes(&slow, "Failed/NotDelivered").await?;
     assert!(!acme.explain(&punctual).said.contains("missed"));
     assert_eq!(["late", "slow"].map(|key| acme.publishes(key)), [0, 0]);
-    acme.becomes(&acme.replace(&slow, ""), "Completed").await
+    acme.becomes(&acme.retry(&slow, ""), "Completed").await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
