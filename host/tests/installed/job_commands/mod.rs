@@ -17,6 +17,7 @@ mod operators;
 mod partners;
 mod reconciliations;
 mod replacements;
+mod superseded;
 mod tenants;
 mod verbs;
 mod waits;
