@@ -4478,6 +4478,7 @@ BEGIN
     ELSIF public.cancel_members(of_job, person, why) = 'HistoryUnknown' THEN
         RETURN false;
     END IF;
+    -- The argument true (as_refusal) records the cancellation as an approver's refusal.
     PERFORM public.cancel_single_job(this_job, person, why, true);
     RETURN true;
 END $$;
@@ -4827,6 +4828,7 @@ GRANT EXECUTE ON FUNCTION was_lost_since TO waybill_api, waybill_corrector, wayb
 
 CREATE OR REPLACE FUNCTION job_in_recovery_mode(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
+    -- as_proof is false, because any acceptance of the loss ends recovery mode, even one that may have lost fences.
     RETURN NOT public.history_is_known(job.id, job.known_system, job.known_timeline, false);
 END $$;
 REVOKE ALL ON FUNCTION job_in_recovery_mode FROM PUBLIC;
@@ -7206,6 +7208,8 @@ BEGIN
                       OR event.detail @> '{"proof": {"code": "temporary_taken"}}'
                   )
             ) THEN 'temporary_taken'
+            -- The argument true (as_proof) asks whether a missing publish fence still proves that nothing was
+            -- published.
             WHEN NOT public.history_is_known(job.id, job.known_system, job.known_timeline, true) THEN 'history_lost'
             WHEN job.status = 'Completed' THEN 'stated'
             WHEN job.status IN ('Delivering', 'OutcomeUnknown') THEN 'unsettled'
@@ -8140,6 +8144,7 @@ BEGIN
             )
         );
         IF incident.tenant_id IS NOT NULL THEN
+            -- The argument true (has_ended) includes the closed problems.
             summary := summary || incident_files(incident.id, true);
         END IF;
         PERFORM announce_incident('incident.closed', incident, summary);
@@ -8188,6 +8193,7 @@ BEGIN
                 summary := summary || incident_approvals(incident.id);
             END IF;
         ELSE
+            -- The argument false (has_ended) leaves out the closed problems.
             summary := incident_files(incident.id, false) || jsonb_build_object('state', incident.state);
         END IF;
         -- The incident is empty if its last problem was dismissed, or its last file approved, just now.
@@ -8874,6 +8880,7 @@ BEGIN
     ORDER BY id
     FOR NO KEY UPDATE;
     SELECT * INTO STRICT run_batch FROM row_batches WHERE job_id = of_job AND attempt_id = attempt;
+    -- The argument false (is_resend) says that the pieces are not resends of an earlier file.
     IF obstacle_of_rows(run_batch.id, int4multirange(positions), false) IS NOT NULL THEN
         RETURN 'RowsMovedOn';
     END IF;
@@ -9190,6 +9197,8 @@ DECLARE
     pieces jsonb;
 BEGIN
     SELECT of_delivery.state, of_delivery.job INTO state, job FROM delivery_state(tenant, key) AS of_delivery;
+    -- `unread_results` has the delivered jobs whose import may have failed, because the API's result is missing or
+    -- unreadable, or says that the import failed halfway.
     IF state = 'delivered'
        AND EXISTS (
            SELECT FROM unread_results
@@ -9208,6 +9217,8 @@ BEGIN
     -- sql/states/codes.sql explains the states. A piece that needs attention gives its state to the run. Otherwise the
     -- pieces matter only if the run itself looks finished. It is then shown as given up ('dismissed') if a piece is
     -- unsent, or if a person has given up a piece whose outcome was contradicted.
+    -- 'rows_settled' means that the rows arrived in other files, or were written off or withdrawn. 'rows_to_follow'
+    -- means that rows are still owed, and a later file will include them.
     state := CASE
         WHEN pieces -> 'problems' <> '[]' THEN pieces #>> '{problems,0,state}'
         WHEN state NOT IN ('delivered', 'rows_settled') THEN state
@@ -9750,6 +9761,7 @@ BEGIN
         RETURN;
     END IF;
     -- `row_files` says which of the ledger's rows are in a file. A resend must not repeat an older version of a row.
+    -- The argument true (is_resend) asks for that check.
     SELECT 'Outdated', one.id INTO outcome, about
     FROM unnest(sent) AS one JOIN kept_files AS kept ON kept.job_id = one.id JOIN row_files USING (upload_id)
     WHERE obstacle_of_rows(batch_id, positions, true) = 'outdated' LIMIT 1;
@@ -12280,6 +12292,7 @@ BEGIN
     IF job.status IS DISTINCT FROM existing.status THEN
         -- The triggers are disabled, so the event is written and the ledger updated here.
         PERFORM announce_state(job);
+        -- The argument false (may_owe_again) keeps the batch open, so that none of its rows becomes owed again yet.
         PERFORM review_row_batch(batch_id, false) FROM rows_in_file_of(job);
     END IF;
 END $$;
@@ -12681,6 +12694,7 @@ BEGIN
     LOOP
         -- The triggers on jobs are disabled during a recovery, so the event is written and the ledger updated here.
         PERFORM announce_state(delivered);
+        -- The argument false (may_owe_again) keeps the batch open, so that none of its rows becomes owed again yet.
         PERFORM review_row_batch(batch_id, false) FROM rows_in_file_of(delivered);
     END LOOP;
 END $$;
@@ -13202,6 +13216,7 @@ BEGIN
             RETURN;
         END IF;
         -- The stored `is_open` may be out of date. The batch's final status is stored while its entries still exist.
+        -- The argument true (may_owe_again) lets a batch close, and makes its rows owed again if they did not arrive.
         PERFORM review_row_batch(id, true) FROM row_batches WHERE id = of_batch AND is_open;
     END IF;
     SELECT count(*) FILTER (WHERE NOT stays), count(*) FILTER (WHERE is_still_read),
@@ -13841,6 +13856,7 @@ BEGIN
         SELECT * FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) ORDER BY record_id, id
     LOOP
         PERFORM FROM row_records WHERE id = batch.record_id FOR NO KEY UPDATE;
+        -- The argument true (may_owe_again) lets a batch close, and makes its rows owed again if they did not arrive.
         PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = batch.record_id AND is_open;
         -- The owed rows must be up to date first. Returning 1 makes the caller call again.
         IF update_owed_rows(batch.record_id) THEN
@@ -15541,6 +15557,7 @@ CREATE OR REPLACE FUNCTION reopen_rows(tenant uuid, destination uuid, of_key tex
 BEGIN
     PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
     IF FOUND THEN
+        -- The argument false (may_owe_again) keeps the batch open, so that none of its rows becomes owed again yet.
         PERFORM review_row_batch(batch_id, false)
         FROM export_jobs AS job, rows_in_file_of(job)
         WHERE job.tenant_id = tenant AND job.delivery_key = of_key;
@@ -16439,7 +16456,8 @@ BEGIN
         WHERE destination_id = destination AND retired_at IS NULL AND query_runs ? query
         ORDER BY id
     LOOP
-        -- Rows of earlier files that did not arrive become owed again first, so that this build can take them.
+        -- Rows of earlier files that did not arrive become owed again first, so that this build can take them. The
+        -- argument true (may_owe_again) allows that. update_owed_rows returns true if it has more steps to do.
         PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = ledger.id AND is_open;
         IF update_owed_rows(ledger.id) THEN
             RETURN '"Again"';
@@ -16569,6 +16587,7 @@ DECLARE
 BEGIN
     RETURN ARRAY(
         SELECT CASE
+            -- Here 'held' means blocked for any reason (see the header), and not only put on hold by a person.
             WHEN (SELECT owed_row_is_blocked(owed_row, one.digest) FROM row_debts AS owed_row WHERE key = one.key)
                 THEN 'held'
             WHEN latest.batch_id IS NULL THEN 'new'
@@ -16696,8 +16715,14 @@ BEGIN
         ) AS seen
         WHERE id = seen.batch_id AND id = ANY (unsettled);
     END IF;
-    -- The first builds after a restore read the rows that may have changed in the time that was lost. Nobody knows
-    -- which version of them the partner has. Clearing the stored digest makes them count as changed.
+    -- A restore may have lost the record of files that were sent after the backup. For a row that was last recorded
+    -- before the restore, the partner may therefore have other values than the ledger says. Clearing the stored digest
+    -- makes such a row count as changed when it is offered, so that its present values are sent.
+    --
+    -- The clearing stops once one batch of this scope, begun after the restore, has read its whole query as of a time
+    -- after the loss. That batch was offered the rows that changed in the lost time. Its time is the earliest of its
+    -- period's end, the source's time and its own start. was_lost_since is true if publishes after that time may be
+    -- lost, as for a build that catches up on an old period.
     IF last_before_restore IS NOT NULL
        AND NOT EXISTS (
            SELECT FROM row_batches
@@ -16790,7 +16815,7 @@ BEGIN
         -- blocked or past max_rows are recorded as owed, for a later file.
         --
         -- A row may already have a current entry in another batch, for example with older values. That entry must stop
-        -- being current before the new one is inserted. `was_passed` marks the batches to which this happened.
+        -- being current before the new one is inserted. `was_passed` marks the batches with such a superseded entry.
         SELECT array_agg(place) FILTER (WHERE fits), array_agg(key) FILTER (WHERE fits AND holder IS NOT NULL),
                array_agg(DISTINCT holder) FILTER (WHERE fits AND holder IS NOT NULL),
                count(*) FILTER (WHERE verdict = 'defer'), array_agg(place) FILTER (WHERE NOT fits)
@@ -16807,6 +16832,7 @@ BEGIN
             FROM classify_offered_rows(this_batch, keys, digests)
             WHERE verdict IS NOT NULL AND (verdict = 'hold' OR key NOT IN (SELECT unnest(beyond_lookback)))
         ) AS classified;
+        -- The argument true (surplus) says that these rows are left for a later file, and are not part of this one.
         PERFORM add_owed_rows(this_batch, array_agg(keys[place]), array_agg(digests[place]), 'due', true)
         FROM unnest(owed_places) AS place
         HAVING count(*) > 0;
@@ -16933,6 +16959,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 BEGIN
     PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
     UPDATE row_batches SET expires_at = '-infinity' WHERE id = of_batch AND kind = 'skip' AND built_at IS NULL;
+    -- The argument true (may_owe_again) lets the review close the batch.
     PERFORM review_row_batch(of_batch, true) WHERE FOUND;
 END $$;
 REVOKE ALL ON FUNCTION abandon_skip FROM PUBLIC;
@@ -19752,6 +19779,7 @@ BEGIN ATOMIC
               job.attempt_id IS NOT NULL
               AND (
                   job.publish_intended_at IS NOT NULL
+                  -- With as_proof true, this finds a job whose publish fence a restore may have lost.
                   OR NOT history_is_known(job.id, job.known_system, job.known_timeline, true)
               )
               -- An attempt publishes at most once, so it is over if the server has refused that request.
