@@ -46,3 +46,26 @@ COMMENT ON FUNCTION notices_about IS
     'and still needs attention.';
 GRANT EXECUTE ON FUNCTION notices_about TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
+
+-- Sequential scans are off, because a plan that was made while the tables were small would read all findings and
+-- notices for each row of a search.
+CREATE FUNCTION notice_about_row(of_job uuid, digest uuid) RETURNS jsonb
+LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    RETURN coalesce(
+        (
+            SELECT jsonb_build_object('has_notice', true, 'code', notice.code, 'reason', notice.reason)
+            FROM findings_about(digest) AS reported
+            JOIN parts_of_job(of_job) AS matched ON (matched.part).id = reported.part_id,
+                 LATERAL (
+                     SELECT * FROM answer_notices WHERE part_id = reported.part_id AND number = reported.number OFFSET 0
+                 ) AS notice
+            ORDER BY matched.listed_at DESC LIMIT 1
+        ),
+        '{}'
+    );
+END $$;
+COMMENT ON FUNCTION notice_about_row IS
+    'Returns the code and reason of the latest notice about one row of a job''s file, or an empty object if there is '
+    'none. digest is that of the row''s key.';
+GRANT EXECUTE ON FUNCTION notice_about_row TO PUBLIC;

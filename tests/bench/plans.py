@@ -46,8 +46,9 @@ EXEMPT = {
     "They are about the results of an API, and read no rows.": """add_result await_unread_results keep_reply_fields
         commit_replies next_awaited_result find_or_add_api_part result_name add_refused_result answer_for_result
         reason_of_refused_result add_failed_import""",
-    "They follow a change of a partner's settings, and read no rows.": """index_earlier_identifiers answer_question
-        start_new_ledger confirm_rows require_ledger_confirmation has_sent_rows ledger_to_resume share_ledger_question take_over_ledger""",
+    "They follow a change of a partner's settings, and read no rows.": """index_earlier_identifiers answer_ledger_question
+        start_new_ledger confirm_ledgers require_ledger_confirmation has_sent_rows ledger_to_resume share_ledger_question
+        take_over_ledger""",
     "They are about unreadable, packed or ambiguous answers as a whole.": """delivery_with_identifier dismiss_replaced_answers
         end_report has_unknown_age replace_unreadable_answer dismiss_incomplete_answer""",
     "They mask the names of some jobs, and read no rows.": "piece_masks mask_piece_value",

@@ -394,11 +394,8 @@ impl UnmatchedRecords {
 pub async fn verdict_of_row(pool: &Pool, JobId(job): JobId, digest: Uuid) -> Result<VerdictOfRow, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::verdict_of_row
-           SELECT to_jsonb(verdict) || jsonb_build_object('silence', silence_about($1)) || coalesce((
-                      SELECT jsonb_build_object('has_notice', true, 'code', notice.code, 'reason', notice.reason)
-                      FROM findings_about($2) AS said JOIN answer_notices AS notice USING (part_id, number)
-                      JOIN parts_of_job($1) AS tied ON part_id = (tied.part).id
-                      WHERE verdict.result <> 'refused' ORDER BY tied.listed_at DESC LIMIT 1), '{}')
+           SELECT to_jsonb(verdict) || jsonb_build_object('silence', silence_about($1))
+                  || CASE WHEN verdict.result <> 'refused' THEN notice_about_row($1, $2) ELSE '{}' END
                   AS "verdict!: Json<VerdictOfRow>" FROM verdict_of_row($1, $2) AS verdict"#,
         job,
         digest
