@@ -439,7 +439,8 @@ impl Interview<'_> {
             Ok(preview) if self.prompt.is_interactive() => self.prompt.say(&preview.in_words()),
             Ok(_) => self.output.say("The first file was built as a trial, and not sent.")?,
             Err(error) => {
-                self.output.notice(&format!("Warning: the trial of the first file failed: {}", in_words(&error.into())));
+                self.output
+                    .notice(&format!("Warning: the trial of the first file failed: {}", in_words(&error.into())));
             }
         }
         Ok(())
