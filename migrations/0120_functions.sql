@@ -4797,7 +4797,7 @@ COMMENT ON FUNCTION installation_in_recovery_mode IS
     'keys may have been used by jobs that the database has lost.';
 GRANT EXECUTE ON FUNCTION installation_in_recovery_mode TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION check_witnessed_fence(job uuid, attempt uuid, fenced_at timestamptz) RETURNS boolean
+CREATE OR REPLACE FUNCTION present_witness(job uuid, attempt uuid, fenced_at timestamptz) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
     IF EXISTS (
@@ -4808,7 +4808,7 @@ BEGIN
     THEN
         RETURN false;
     END IF;
-    INSERT INTO public.forgotten_fences VALUES (attempt, job, check_witnessed_fence.fenced_at) ON CONFLICT DO NOTHING;
+    INSERT INTO public.forgotten_fences VALUES (attempt, job, present_witness.fenced_at) ON CONFLICT DO NOTHING;
     IF public.installation_in_recovery_mode() THEN
         RETURN FOUND;
     END IF;
@@ -4819,12 +4819,12 @@ BEGIN
     );
     RETURN true;
 END $$;
-REVOKE ALL ON FUNCTION check_witnessed_fence FROM PUBLIC;
-COMMENT ON FUNCTION check_witnessed_fence IS
+REVOKE ALL ON FUNCTION present_witness FROM PUBLIC;
+COMMENT ON FUNCTION present_witness IS
     'Checks that the database has a publish fence that a host saw committed. If the fence is missing, records it in '
     'forgotten_fences, the list of publishes that are known to be lost, and declares a restore unless the installation '
     'is already in recovery mode. Returns true if the loss was not known before.';
-GRANT EXECUTE ON FUNCTION check_witnessed_fence TO waybill_api, waybill_corrector, waybill_reconciler, waybill_recovery,
+GRANT EXECUTE ON FUNCTION present_witness TO waybill_api, waybill_corrector, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
 CREATE OR REPLACE FUNCTION was_lost_since(moment timestamptz) RETURNS boolean
@@ -7309,17 +7309,17 @@ COMMENT ON FUNCTION partner_has_refused IS
 GRANT EXECUTE ON FUNCTION partner_has_refused TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE OR REPLACE FUNCTION counted_attempts(job uuid, attempt_count integer) RETURNS integer LANGUAGE sql STABLE
+CREATE OR REPLACE FUNCTION spent_attempts(job uuid, attempt_count integer) RETURNS integer LANGUAGE sql STABLE
 BEGIN ATOMIC
     SELECT attempt_count - count(*)::integer
     FROM export_attempt_events AS event
     WHERE event.job_id = job AND event.kind = 'ReleasedByWorker' AND event.detail @> '{"uncounted": true}';
 END;
-REVOKE ALL ON FUNCTION counted_attempts FROM PUBLIC;
-COMMENT ON FUNCTION counted_attempts IS
+REVOKE ALL ON FUNCTION spent_attempts FROM PUBLIC;
+COMMENT ON FUNCTION spent_attempts IS
     'Returns how many of a job''s attempts count against max_attempts. Attempts that a host gave up for a reason of '
     'its own are marked as uncounted, and are left out.';
-GRANT EXECUTE ON FUNCTION counted_attempts TO PUBLIC;
+GRANT EXECUTE ON FUNCTION spent_attempts TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION evidence_is_unambiguous(job export_jobs, evidence_kind text) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
@@ -9628,7 +9628,7 @@ COMMENT ON FUNCTION newer_delivery IS
     'may have arrived, and false if it is being sent. No row if there is none.';
 GRANT EXECUTE ON FUNCTION newer_delivery TO PUBLIC;
 
-CREATE OR REPLACE FUNCTION replacement_is_superseded(replacement export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE OR REPLACE FUNCTION is_overtaken(replacement export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN replacement.replaces_job_id IS NOT NULL
         AND EXISTS (
@@ -9650,11 +9650,11 @@ BEGIN
               )
         );
 END $$;
-REVOKE ALL ON FUNCTION replacement_is_superseded FROM PUBLIC;
-COMMENT ON FUNCTION replacement_is_superseded IS
+REVOKE ALL ON FUNCTION is_overtaken FROM PUBLIC;
+COMMENT ON FUNCTION is_overtaken IS
     'True if this replacement must not be published, because a newer file may have arrived under its name. Policy '
     'checks this before the claim, and the publish fence checks it again while the job holds the name.';
-GRANT EXECUTE ON FUNCTION replacement_is_superseded TO PUBLIC;
+GRANT EXECUTE ON FUNCTION is_overtaken TO PUBLIC;
 
 REVOKE EXECUTE ON FUNCTION guard_replacement() FROM PUBLIC;
 CREATE OR REPLACE FUNCTION guard_replacement() RETURNS trigger
@@ -11046,7 +11046,7 @@ BEGIN
         WHERE installation_in_recovery_mode()
     LOOP
         IF line.part = 'witness' THEN
-            PERFORM check_witnessed_fence(line.job, line.attempt, line.at);
+            PERFORM present_witness(line.job, line.attempt, line.at);
         ELSE
             INSERT INTO journal_lines (attempt_id, part, job_id, journal_id, fenced_at, content)
             VALUES (
@@ -11059,7 +11059,7 @@ END $$;
 REVOKE ALL ON FUNCTION import_journal_lines FROM PUBLIC;
 COMMENT ON FUNCTION import_journal_lines IS
     'Stores lines of a journal, each a JSON text, in journal_lines. A witness line is not stored: '
-    'check_witnessed_fence records its publish fence as lost if the database lacks it. Does nothing outside recovery '
+    'present_witness records its publish fence as lost if the database lacks it. Does nothing outside recovery '
     'mode.';
 GRANT EXECUTE ON FUNCTION import_journal_lines TO waybill_corrector, waybill_worker;
 
@@ -20335,7 +20335,6 @@ DROP FUNCTION abandon_skip_replaced(bigint),
     is_left_to_its_run(uuid),
     is_made_up_for(row_batches),
     is_of_piece(row_batches),
-    is_overtaken(export_jobs),
     is_owed_replaced(deliveries),
     is_queued_piece_replaced(uuid),
     is_refused_in_replaced(bigint[],uuid),
@@ -20396,7 +20395,6 @@ DROP FUNCTION abandon_skip_replaced(bigint),
     plain_name(text),
     plan_pieces_replaced(uuid,uuid,text[]),
     present_journal(uuid,text,text),
-    present_witness(uuid,uuid,timestamp with time zone),
     purge_rows_replaced(bigint,integer,boolean),
     put_version_in_force(text,text,text,jsonb),
     query_faults(),
@@ -20461,7 +20459,6 @@ DROP FUNCTION abandon_skip_replaced(bigint),
     share_question(uuid,uuid),
     size_of_turn(uuid),
     span_of(row_batches),
-    spent_attempts(uuid,integer),
     standing_of_batch(row_batches),
     standing_of_piece(export_jobs),
     standing_order_is_held(uuid),

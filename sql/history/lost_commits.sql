@@ -98,7 +98,7 @@ COMMENT ON FUNCTION installation_in_recovery_mode IS
     'keys may have been used by jobs that the database has lost.';
 GRANT EXECUTE ON FUNCTION installation_in_recovery_mode TO PUBLIC;
 
-CREATE FUNCTION check_witnessed_fence(job uuid, attempt uuid, fenced_at timestamptz) RETURNS boolean
+CREATE FUNCTION present_witness(job uuid, attempt uuid, fenced_at timestamptz) RETURNS boolean
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
     IF EXISTS (
@@ -109,7 +109,7 @@ BEGIN
     THEN
         RETURN false;
     END IF;
-    INSERT INTO public.forgotten_fences VALUES (attempt, job, check_witnessed_fence.fenced_at) ON CONFLICT DO NOTHING;
+    INSERT INTO public.forgotten_fences VALUES (attempt, job, present_witness.fenced_at) ON CONFLICT DO NOTHING;
     IF public.installation_in_recovery_mode() THEN
         RETURN FOUND;
     END IF;
@@ -120,11 +120,11 @@ BEGIN
     );
     RETURN true;
 END $$;
-COMMENT ON FUNCTION check_witnessed_fence IS
+COMMENT ON FUNCTION present_witness IS
     'Checks that the database has a publish fence that a host saw committed. If the fence is missing, records it in '
     'forgotten_fences, the list of publishes that are known to be lost, and declares a restore unless the installation '
     'is already in recovery mode. Returns true if the loss was not known before.';
-GRANT EXECUTE ON FUNCTION check_witnessed_fence TO waybill_api, waybill_corrector, waybill_reconciler, waybill_recovery,
+GRANT EXECUTE ON FUNCTION present_witness TO waybill_api, waybill_corrector, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
 CREATE FUNCTION may_have_lost_rules(destination uuid) RETURNS boolean

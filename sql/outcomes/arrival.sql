@@ -161,13 +161,13 @@ COMMENT ON FUNCTION open_attempts IS
     'temporary file is confirmed.';
 GRANT EXECUTE ON FUNCTION open_attempts TO PUBLIC;
 
-CREATE FUNCTION counted_attempts(job uuid, attempt_count integer) RETURNS integer LANGUAGE sql STABLE
+CREATE FUNCTION spent_attempts(job uuid, attempt_count integer) RETURNS integer LANGUAGE sql STABLE
 BEGIN ATOMIC
     SELECT attempt_count - count(*)::integer
     FROM export_attempt_events AS event
     WHERE event.job_id = job AND event.kind = 'ReleasedByWorker' AND event.detail @> '{"uncounted": true}';
 END;
-COMMENT ON FUNCTION counted_attempts IS
+COMMENT ON FUNCTION spent_attempts IS
     'Returns how many of a job''s attempts count against max_attempts. Attempts that a host gave up for a reason of '
     'its own are marked as uncounted, and are left out.';
-GRANT EXECUTE ON FUNCTION counted_attempts TO PUBLIC;
+GRANT EXECUTE ON FUNCTION spent_attempts TO PUBLIC;

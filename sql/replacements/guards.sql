@@ -53,7 +53,7 @@ COMMENT ON FUNCTION newer_delivery IS
     'may have arrived, and false if it is being sent. No row if there is none.';
 GRANT EXECUTE ON FUNCTION newer_delivery TO PUBLIC;
 
-CREATE FUNCTION replacement_is_superseded(replacement export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION is_overtaken(replacement export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN replacement.replaces_job_id IS NOT NULL
         AND EXISTS (
@@ -75,10 +75,10 @@ BEGIN
               )
         );
 END $$;
-COMMENT ON FUNCTION replacement_is_superseded IS
+COMMENT ON FUNCTION is_overtaken IS
     'True if this replacement must not be published, because a newer file may have arrived under its name. Policy '
     'checks this before the claim, and the publish fence checks it again while the job holds the name.';
-GRANT EXECUTE ON FUNCTION replacement_is_superseded TO PUBLIC;
+GRANT EXECUTE ON FUNCTION is_overtaken TO PUBLIC;
 
 CREATE FUNCTION guard_replacement() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

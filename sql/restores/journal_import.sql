@@ -93,7 +93,7 @@ BEGIN
         WHERE installation_in_recovery_mode()
     LOOP
         IF line.part = 'witness' THEN
-            PERFORM check_witnessed_fence(line.job, line.attempt, line.at);
+            PERFORM present_witness(line.job, line.attempt, line.at);
         ELSE
             INSERT INTO journal_lines (attempt_id, part, job_id, journal_id, fenced_at, content)
             VALUES (
@@ -105,7 +105,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION import_journal_lines IS
     'Stores lines of a journal, each a JSON text, in journal_lines. A witness line is not stored: '
-    'check_witnessed_fence records its publish fence as lost if the database lacks it. Does nothing outside recovery '
+    'present_witness records its publish fence as lost if the database lacks it. Does nothing outside recovery '
     'mode.';
 GRANT EXECUTE ON FUNCTION import_journal_lines TO waybill_corrector, waybill_worker;
 

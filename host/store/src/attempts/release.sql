@@ -4,13 +4,13 @@
 WITH released AS (
     UPDATE export_jobs AS job
     SET status = CASE WHEN job.stop_request_id IS NOT NULL THEN 'Stopped'
-                      WHEN counted_attempts(job.id, job.attempt_count) >= $3 THEN 'Failed'
+                      WHEN spent_attempts(job.id, job.attempt_count) >= $3 THEN 'Failed'
                       ELSE 'Queued' END,
-        failure_reason = CASE WHEN job.stop_request_id IS NULL AND counted_attempts(job.id, job.attempt_count) >= $3 THEN 'AttemptsExhausted' END,
-        attempt_id = CASE WHEN job.stop_request_id IS NOT NULL OR counted_attempts(job.id, job.attempt_count) >= $3 THEN job.attempt_id END,
-        claimed_by = CASE WHEN job.stop_request_id IS NOT NULL OR counted_attempts(job.id, job.attempt_count) >= $3 THEN job.claimed_by END,
+        failure_reason = CASE WHEN job.stop_request_id IS NULL AND spent_attempts(job.id, job.attempt_count) >= $3 THEN 'AttemptsExhausted' END,
+        attempt_id = CASE WHEN job.stop_request_id IS NOT NULL OR spent_attempts(job.id, job.attempt_count) >= $3 THEN job.attempt_id END,
+        claimed_by = CASE WHEN job.stop_request_id IS NOT NULL OR spent_attempts(job.id, job.attempt_count) >= $3 THEN job.claimed_by END,
         lease_expires_at = NULL,
-        woken_at = CASE WHEN job.stop_request_id IS NOT NULL OR counted_attempts(job.id, job.attempt_count) >= $3 THEN job.woken_at
+        woken_at = CASE WHEN job.stop_request_id IS NOT NULL OR spent_attempts(job.id, job.attempt_count) >= $3 THEN job.woken_at
                         ELSE clock_timestamp() + make_interval(secs => $4) END
     WHERE job.id = $1 AND job.attempt_id = $2 AND job.status = 'Running'
     RETURNING job.id, job.status, job.priority, job.woken_at),

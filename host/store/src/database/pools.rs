@@ -203,7 +203,7 @@ impl Pool {
     /// pool checks it against the database now and on each new connection, to detect a restore, and records its own
     /// fences there.
     pub async fn keep_witness(&self, directory: &Path, installation: i64) -> Result<(), StoreError> {
-        const ACT: &str = "check_witnessed_fence";
+        const ACT: &str = "present_witness";
         let witness = self.witness.get_or_init(|| Witness::new(directory, installation));
         witness.present(&mut *self.acquire(ACT).await?).await.map_err(|error| StoreError::sort(ACT, error))
     }

@@ -86,7 +86,7 @@ pub async fn find_expired(
                   destination_id,
                   status,
                   attempt_id AS "attempt_id!",
-                  counted_attempts(id, attempt_count) AS "attempt_count!",
+                  spent_attempts(id, attempt_count) AS "attempt_count!",
                   claimed_by AS "claimed_by!",
                   lease_expires_at AS "lease_expires_at!",
                   stop_request_id IS NOT NULL AS "stop_requested!",

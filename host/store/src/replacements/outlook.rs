@@ -83,7 +83,7 @@ pub async fn delivery_outlook(pool: &Pool, job: Uuid) -> Result<DeliveryOutlook,
                       'latest_status', latest.status,
                       'is_by_order', latest.standing_order_id IS NOT NULL,
                       'was_canceled', was_canceled(latest),
-                      'is_overtaken', replacement_is_superseded(latest),
+                      'is_overtaken', is_overtaken(latest),
                       'order', (SELECT to_jsonb(outlook) FROM automatic_retry_outlook(latest) AS outlook),
                       'newer', (SELECT jsonb_build_object(
                                            'arrived', newer.arrived,

@@ -73,8 +73,8 @@ impl Witness {
     pub async fn present(&self, connection: impl PgExecutor<'_>) -> Result<(), sqlx::Error> {
         let Some(fence) = self.read() else { return Ok(()) };
         let is_lost = sqlx::query_scalar!(
-            r#"-- store::check_witnessed_fence
-               SELECT check_witnessed_fence($1, $2, $3) AS "forgotten!""#,
+            r#"-- store::present_witness
+               SELECT present_witness($1, $2, $3) AS "forgotten!""#,
             fence.job,
             fence.attempt,
             fence.at

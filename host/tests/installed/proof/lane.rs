@@ -170,7 +170,7 @@ impl Lane {
         let statements = self.proxy.executed().into_iter().enumerate().skip_while(|(_, name)| name != "claim");
         // Statements in capitals, and the check of the host's witness, belong to opening a connection.
         let own = statements.filter(|(_, name)| {
-            !ROUTINE.contains(&name.as_str()) && name.starts_with(char::is_lowercase) && name != "check_witnessed_fence"
+            !ROUTINE.contains(&name.as_str()) && name.starts_with(char::is_lowercase) && name != "present_witness"
         });
         calls.extend(
             own.flat_map(|(place, name)| [false, true].map(|after| (place, Call::Database(name.clone()), after))),

@@ -21,7 +21,7 @@ pub async fn exhaust(pool: &Pool, take_over: TakeOver, max_attempts: i32) -> Res
                      SET status = 'Failed', failure_reason = 'AttemptsExhausted', lease_expires_at = NULL
                      WHERE job.id = $1 AND job.attempt_id = $2 AND job.status = 'Running'
                        AND job.stop_request_id IS NULL
-                       AND counted_attempts(job.id, job.attempt_count) >= $3
+                       AND spent_attempts(job.id, job.attempt_count) >= $3
                        AND job.lease_expires_at < clock_timestamp()
                      RETURNING job.id, job.attempt_id)
                  INSERT INTO export_attempt_events (job_id, attempt_id, kind, observed_by, recorded_at)

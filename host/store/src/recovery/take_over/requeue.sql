@@ -7,7 +7,7 @@ WITH requeued AS (
       AND job.attempt_id = $2
       AND job.status = 'Running'
       AND job.stop_request_id IS NULL
-      AND counted_attempts(job.id, job.attempt_count) < $3
+      AND spent_attempts(job.id, job.attempt_count) < $3
       AND job.lease_expires_at < clock_timestamp()
     RETURNING job.id, job.priority, job.woken_at),
 event AS (
