@@ -3657,6 +3657,20 @@ GRANT EXECUTE ON FUNCTION protection_of TO PUBLIC;
 CREATE OR REPLACE FUNCTION protection_gaps(destination uuid) RETURNS TABLE (version_digest text, missing text[])
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
+    -- Policy asks this for every job. Usually all hosts serve the active version and have refused no other.
+    IF NOT EXISTS (
+        SELECT FROM public.served_versions AS served
+        JOIN public.destination_versions USING (destination_id, digest)
+        WHERE destination_id = destination
+          AND in_force_since IS NULL
+          AND (SELECT stopped_at FROM public.hosts WHERE id = served.host_id) IS NULL
+    )
+       AND NOT EXISTS (
+           SELECT FROM public.hosts WHERE stopped_at IS NULL AND report -> 'refused_protection' ? destination::text
+       )
+    THEN
+        RETURN;
+    END IF;
     RETURN QUERY
     WITH active AS (
         SELECT description, chosen_at, target.revision, target.rules
@@ -3708,7 +3722,7 @@ END $$;
 REVOKE ALL ON FUNCTION protection_gaps FROM PUBLIC;
 COMMENT ON FUNCTION protection_gaps IS
     'Returns a row for each worker that serves the destination and has not stopped: the digest of its version, and the '
-    'required kinds of protection that this version lacks.';
+    'required kinds of protection that this version lacks. It may return no rows if no version lacks anything.';
 GRANT EXECUTE ON FUNCTION protection_gaps TO PUBLIC;
 
 CREATE OR REPLACE FUNCTION missing_protection(destination uuid) RETURNS text[]
@@ -8754,6 +8768,37 @@ COMMENT ON FUNCTION statement_of IS
     'began.';
 GRANT EXECUTE ON FUNCTION statement_of TO waybill_api, waybill_reader;
 
+CREATE OR REPLACE FUNCTION waits_for_build(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+BEGIN
+    RETURN NOT EXISTS (SELECT FROM public.kept_files WHERE job_id = job.id AND is_fixed)
+       AND (SELECT rules @? '$.rows.queries.*.in_pieces' FROM public.destinations WHERE id = job.destination_id)
+       AND EXISTS (
+           SELECT FROM public.export_jobs AS other
+           WHERE destination_id = job.destination_id
+             AND status = 'Running'
+             -- Unlike EXISTS, a scalar subquery cannot become a join, so each job is looked up in the index.
+             AND (SELECT true FROM public.kept_files WHERE job_id = other.id AND is_fixed) IS NULL
+       );
+END $$;
+REVOKE ALL ON FUNCTION waits_for_build FROM PUBLIC;
+COMMENT ON FUNCTION waits_for_build IS
+    'True for a queued run that must wait because another run of its destination is building its pieces.';
+GRANT EXECUTE ON FUNCTION waits_for_build TO PUBLIC;
+
+CREATE OR REPLACE FUNCTION admit_build(job export_jobs) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    -- admit_claim takes the same lock.
+    PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 1))
+    FROM public.destinations
+    WHERE id = job.destination_id;
+    RETURN (SELECT NOT public.waits_for_build(job));
+END $$;
+REVOKE ALL ON FUNCTION admit_build FROM PUBLIC;
+COMMENT ON FUNCTION admit_build IS
+    'True if a run may be claimed, because no other run of its destination is building. Other claims at its endpoint '
+    'wait until the caller commits.';
+GRANT EXECUTE ON FUNCTION admit_build TO PUBLIC;
+
 CREATE OR REPLACE FUNCTION obstacle_to_pieces(of_job uuid, attempt uuid) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
     this_job export_jobs;
@@ -10569,6 +10614,7 @@ BEGIN
             SELECT to_jsonb(one) FROM exhausted_rates(job.destination_id) AS one ORDER BY has_room_at DESC LIMIT 1
         ),
         'sessions', exhausted_sessions(job.destination_id, NULL),
+        'waits_for_build', waits_for_build(job),
         -- A scheduled job must be built with the queries for which it was created. If the active version has others,
         -- this says whether a running host still has the job's own. Otherwise it is null.
         'own_query_is_served', (
@@ -10594,8 +10640,8 @@ END $$;
 REVOKE ALL ON FUNCTION claim_obstacles FROM PUBLIC;
 COMMENT ON FUNCTION claim_obstacles IS
     'Returns what would keep every host from claiming a queued job that policy allows: recovery mode (`is_held`), a '
-    'rate or session limit, or the lack of a host with the right bundle. It takes no lock, so the result serves only '
-    'to explain a wait to people.';
+    'rate or session limit, another run''s build, or the lack of a host with the right bundle. It takes no lock, so '
+    'the result serves only to explain a wait to people.';
 GRANT EXECUTE ON FUNCTION claim_obstacles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -13393,6 +13439,8 @@ DECLARE
         WHEN this_batch.horizon < (SELECT checked_since FROM row_records WHERE id = this_batch.record_id) THEN 'unsure'
         ELSE 'late'
     END;
+    -- Only the rows that this leaves over need the comparison below.
+    rest record := count_unchanged_rows(keys, digests, amounts, currencies, creations);
     owed uuid[];
     owed_digests bigint[];
     owed_amounts numeric[];
@@ -13406,7 +13454,7 @@ BEGIN
     -- that was sent. `edited` keeps the rows whose amount has changed or whose key was reused. `created_by` is the time
     -- by which the recorded row had been created, so a source row that was created later has reused the key.
     WITH classified AS MATERIALIZED (
-        SELECT place, standing, digest <> digests[place] AS differs,
+        SELECT nth, place, standing, digest <> digests[place] AS differs,
                CASE WHEN digest <> digests[place] AND this_batch.send = 'once' THEN created_by END AS created_by,
                -- The amount that was sent is looked up only if the row's values have changed. Otherwise it equals the
                -- amount in the source.
@@ -13432,7 +13480,8 @@ BEGIN
                            ),
                        false
                    ) AS is_new
-        FROM status_of_rows(keys)
+        FROM status_of_rows(ARRAY(SELECT keys[one] FROM unnest(rest.places) AS one)) AS status (nth),
+             LATERAL (SELECT rest.places[nth] AS place) AS in_chunk
     ),
     priced AS MATERIALIZED (
         SELECT place, standing, differs, needs_ledger, is_new, amount, currency,
@@ -13450,17 +13499,17 @@ BEGIN
                        WHERE key = keys[place] AND is_current
                    )
                END AS sent
-        -- Turning the statuses into arrays pairs them with the parameter arrays by position, without a join.
+        -- Turning the statuses into arrays pairs them with the other arrays by position, without a join.
         FROM (
             SELECT array_agg(CASE WHEN is_new THEN 'owed' ELSE standing END) AS standings,
                    array_agg(differs) AS differences, array_agg(needs_ledger) AS needs, array_agg(is_new) AS new_flags,
                    array_agg(created_by) AS creation_limits
-            FROM (SELECT * FROM classified ORDER BY place) AS sorted
+            FROM (SELECT * FROM classified ORDER BY nth) AS sorted
         ) AS listed,
-             unnest(standings, differences, needs, new_flags, creation_limits, amounts, currencies, creations)
-                 WITH ORDINALITY AS one (
-                     standing, differs, needs_ledger, is_new, created_by, amount, currency, created, place
-                 )
+             unnest(
+                 standings, differences, needs, new_flags, creation_limits, rest.amounts, rest.currencies,
+                 rest.creations, rest.places
+             ) AS one (standing, differs, needs_ledger, is_new, created_by, amount, currency, created, place)
     ),
     edited AS MATERIALIZED (
         SELECT *
@@ -13487,7 +13536,7 @@ BEGIN
                   END
            ),
            (
-               SELECT jsonb_agg(tally)
+               SELECT rest.tallies || coalesce(jsonb_agg(tally), '[]')
                FROM (
                    SELECT standing,
                           CASE
@@ -13986,6 +14035,14 @@ REVOKE ALL ON FUNCTION sample_of_rows FROM PUBLIC;
 COMMENT ON FUNCTION sample_of_rows IS
     'Looks up every 128th of these keys. For each that has a current entry, returns its batch and its chunk of 16,384 '
     'positions.';
+
+CREATE OR REPLACE FUNCTION chunks_with_rows(keys uuid[]) RETURNS TABLE (batch_id bigint, chunk integer) LANGUAGE sql STABLE AS $$
+    SELECT batch_id, chunk FROM sample_of_rows(keys) GROUP BY batch_id, chunk HAVING count(*) >= 8
+$$;
+REVOKE ALL ON FUNCTION chunks_with_rows FROM PUBLIC;
+COMMENT ON FUNCTION chunks_with_rows IS
+    'Returns the chunks of entries (`position >> 14`) that have so many of these keys that reading the whole chunk is '
+    'faster than looking each key up.';
 
 CREATE OR REPLACE FUNCTION successor_of_batch(batch row_batches) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -16314,24 +16371,16 @@ COMMENT ON FUNCTION rows_in_ledgers IS
     'rows on hold. `digest` is always 0.';
 GRANT EXECUTE ON FUNCTION rows_in_ledgers TO waybill_api;
 
-CREATE OR REPLACE FUNCTION status_of_rows(keys uuid[])
-RETURNS TABLE (place bigint, standing text, digest bigint, built_at timestamptz, job uuid, created_by text)
-LANGUAGE plpgsql STABLE SET enable_hashjoin = on SET work_mem = '32MB' SET enable_seqscan = off AS $$
+CREATE OR REPLACE FUNCTION files_of_batches(batches bigint[])
+RETURNS TABLE (
+    id bigint, own_positions int4multirange, job uuid, standing text, has_refusals boolean,
+    has_unnamed_refusals boolean, is_written_off boolean, decided_parts bigint[], built_at timestamptz, created_by text
+)
+LANGUAGE plpgsql STABLE ROWS 10 SET enable_seqscan = off SET plan_cache_mode = force_generic_plan AS $$
+#variable_conflict use_column
 BEGIN
     RETURN QUERY
-    WITH found AS MATERIALIZED (
-        SELECT one.place, one.key, entry.*
-        FROM unnest(keys) WITH ORDINALITY AS one (key, place)
-        LEFT JOIN LATERAL (
-            SELECT stored.batch_id, stored.position, stored.digest
-            FROM row_entries AS stored
-            WHERE stored.key = one.key AND is_current
-            LIMIT 1
-        ) AS entry ON true
-    ),
-    -- One row for each job whose file has rows of these batches, with the status that applies to the file as a whole. A
-    -- batch without a job, such as a skip, gets one row for all its positions.
-    file AS (
+    WITH file AS (
         SELECT batch.id, batch.built_at, (carrier.job).id AS job, (carrier.job).created_at,
                creation_limit(batch) AS created_by,
                coalesce(carrier.positions, '{[0,)}') AS positions, summary.refused_rows > 0 AS has_refusals,
@@ -16375,27 +16424,50 @@ BEGIN
         FROM row_batches AS batch
         LEFT JOIN LATERAL (
             -- `OFFSET 0` keeps the planner from merging a subquery into the outer query. Here, that makes it compute
-            -- the outcome once for each job. Further down, it keeps the lookups of findings row by row.
+            -- the outcome once for each job.
             SELECT one.*, outcome_of_rows(one.job) AS rows_outcome FROM jobs_with_batch(batch) AS one OFFSET 0
         ) AS carrier ON true
         LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (carrier.job).id LIMIT 1) AS summary ON true
-        WHERE batch.id = ANY (ARRAY(SELECT DISTINCT batch_id FROM found))
-    ),
-    -- If several files have the same row, the one that got furthest decides its status: delivered comes first, then
-    -- refused, in_doubt, on_its_way and the rest. Among equals, the oldest job decides. `own_positions` are the
-    -- positions that a file decides.
-    deciding AS MATERIALIZED (
-        SELECT file.*,
-               positions - coalesce(
-                   range_agg(positions) OVER (
-                       PARTITION BY id
-                       ORDER BY array_position('{delivered,refused,in_doubt,on_its_way}', file.standing),
-                                created_at ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING
-                   ),
-                   '{}'
-               ) AS own_positions
-        FROM file
+        WHERE batch.id = ANY (batches)
     )
+    -- If several files have the same row, the one that got furthest decides its status: delivered comes first, then
+    -- refused, in_doubt, on_its_way and the rest. Among equals, the oldest job decides.
+    SELECT id,
+           positions - coalesce(
+               range_agg(positions) OVER (
+                   PARTITION BY id
+                   ORDER BY array_position('{delivered,refused,in_doubt,on_its_way}', standing),
+                            created_at ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING
+               ),
+               '{}'
+           ),
+           job, standing, has_refusals, has_unnamed_refusals, is_written_off, decided_parts, built_at,
+           created_by COLLATE "default"
+    FROM file;
+END $$;
+REVOKE ALL ON FUNCTION files_of_batches FROM PUBLIC;
+COMMENT ON FUNCTION files_of_batches IS
+    'Returns a row for each job whose file has rows of these batches, with the status that applies to the file as a '
+    'whole (`standing`). `id` is the batch, and own_positions are its positions whose status that file decides. A '
+    'batch without a job, such as a skip, gets one row for all its positions. has_refusals says that the partner has '
+    'refused single rows by name. status_of_rows describes the statuses, built_at and created_by.';
+
+CREATE OR REPLACE FUNCTION status_of_rows(keys uuid[])
+RETURNS TABLE (place bigint, standing text, digest bigint, built_at timestamptz, job uuid, created_by text)
+LANGUAGE plpgsql STABLE SET enable_hashjoin = on SET work_mem = '32MB' SET enable_seqscan = off AS $$
+BEGIN
+    RETURN QUERY
+    WITH found AS MATERIALIZED (
+        SELECT one.place, one.key, entry.*
+        FROM unnest(keys) WITH ORDINALITY AS one (key, place)
+        LEFT JOIN LATERAL (
+            SELECT stored.batch_id, stored.position, stored.digest
+            FROM row_entries AS stored
+            WHERE stored.key = one.key AND is_current
+            LIMIT 1
+        ) AS entry ON true
+    ),
+    deciding AS MATERIALIZED (SELECT * FROM files_of_batches(ARRAY(SELECT DISTINCT batch_id FROM found)))
     SELECT found.place,
            CASE
                -- The partner has refused this row. The first two tests are cheap, and spare most rows the third. The
@@ -16419,7 +16491,7 @@ BEGIN
                    ) THEN 'in_doubt'
                WHEN found.batch_id IS NOT NULL THEN coalesce(deciding.standing, 'owed')
            END,
-           found.digest, deciding.built_at, deciding.job, deciding.created_by COLLATE "default"
+           found.digest, deciding.built_at, deciding.job, deciding.created_by
     FROM found
     LEFT JOIN deciding ON deciding.id = found.batch_id AND found.position <@ own_positions;
 END $$;
@@ -16427,10 +16499,74 @@ REVOKE ALL ON FUNCTION status_of_rows FROM PUBLIC;
 COMMENT ON FUNCTION status_of_rows IS
     'Returns the status of the latest recorded version of each row, and the job whose file has it. `keys` are digests '
     'of row keys, and `place` is the index in keys, from 1. `standing` is delivered, on_its_way (its file is still to '
-    'be sent), in_doubt (the partner may or may not have it), refused, owed or decided_parts, or null if the row has '
+    'be sent), in_doubt (the partner may or may not have it), refused, owed or written_off, or null if the row has '
     'no current entry. `digest` is that of the recorded values, and built_at is when the row''s batch was finished. '
     'created_by is a time in ISO format, and not a person: the recorded row was created in the source no later than '
     'that. A source row with the same key and a later creation time is therefore a new row that reuses the key.';
+
+CREATE OR REPLACE FUNCTION count_unchanged_rows(
+    keys uuid[], digests bigint[], INOUT amounts numeric[], INOUT currencies text[], INOUT creations text[],
+    OUT places integer[], OUT tallies jsonb
+)
+LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off
+SET work_mem = '32MB' AS $$
+BEGIN
+    WITH near AS MATERIALIZED (SELECT * FROM chunks_with_rows(keys)),
+    offered AS (
+        SELECT place, amount, currency, created,
+               (
+                   (key, digest) IN (
+                       SELECT entry.key, entry.digest
+                       FROM files_of_batches(ARRAY(SELECT DISTINCT batch_id FROM near)) AS file
+                       JOIN near ON near.batch_id = file.id,
+                            LATERAL (
+                                SELECT key, digest
+                                FROM row_entries
+                                WHERE batch_id = near.batch_id
+                                  AND position >> 14 = near.chunk
+                                  AND position <@ file.own_positions
+                                  AND is_current
+                                  AND digest IS NOT NULL
+                                OFFSET 0
+                            ) AS entry
+                       WHERE standing = 'delivered'
+                         AND (has_refusals OR has_unnamed_refusals) IS NOT TRUE
+                         AND file.own_positions && int4range(near.chunk << 14, (near.chunk + 1) << 14)
+                   )
+               ) IS TRUE AS is_unchanged
+        FROM (
+            -- In the select list, unnest streams its rows. In FROM, it would store them first.
+            SELECT generate_subscripts(keys, 1), unnest(keys), unnest(digests), unnest(amounts), unnest(currencies),
+                   unnest(creations)
+        ) AS one (place, key, digest, amount, currency, created)
+        OFFSET 0
+    ),
+    -- The unchanged rows form a group for each currency, and all other rows form one more group.
+    grouped AS MATERIALIZED (
+        SELECT is_unchanged, CASE WHEN is_unchanged THEN currency END AS currency, count(*) AS rows,
+               sum(amount)::text AS sum,
+               array_agg(place) FILTER (WHERE NOT is_unchanged) AS other_places,
+               array_agg(amount) FILTER (WHERE NOT is_unchanged) AS other_amounts,
+               array_agg(currency) FILTER (WHERE NOT is_unchanged) AS other_currencies,
+               array_agg(created) FILTER (WHERE NOT is_unchanged) AS other_creations
+        FROM offered
+        GROUP BY 1, 2
+    )
+    SELECT other_places, other_amounts, other_currencies, other_creations, unchanged.tallies
+    INTO places, amounts, currencies, creations, tallies
+    FROM (
+        SELECT coalesce(jsonb_agg(tally), '[]') AS tallies
+        FROM (
+            SELECT 'delivered' AS standing, currency, rows, sum, 0 AS with_other_values FROM grouped WHERE is_unchanged
+        ) AS tally
+    ) AS unchanged
+    LEFT JOIN grouped AS other ON NOT other.is_unchanged;
+END $$;
+REVOKE ALL ON FUNCTION count_unchanged_rows FROM PUBLIC;
+COMMENT ON FUNCTION count_unchanged_rows IS
+    'Finds many of the rows that were delivered with these values, in a file of which the partner has refused nothing, '
+    'and returns their `tallies` as balance_rows does. The other results are about the remaining rows: their places '
+    'among the keys, from 1, with their amounts, currencies and creation times in the same order.';
 
 CREATE OR REPLACE FUNCTION begin_rows(
     destination uuid, caller_rules jsonb, query_runs jsonb, of_job uuid, attempt uuid, person text, why text,
@@ -16815,10 +16951,10 @@ BEGIN
     -- time. The sample has every 128th key, so 1,024 rows give it eight keys.
     IF takes_all_new AND cardinality(keys) >= 1024 AND NOT EXISTS (SELECT FROM sample_of_rows(keys)) THEN
         BEGIN
-            INSERT INTO row_entries (key, digest, batch_id, position)
-            SELECT key, digest, of_batch, first_position + place - 1
-            FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place);
             taken := ARRAY(SELECT generate_series(first_position, first_position + cardinality(keys) - 1));
+            -- In the select list, unnest streams its rows. In FROM, it would store them first.
+            INSERT INTO row_entries (key, digest, batch_id, position)
+            SELECT unnest(keys), unnest(digests), of_batch, unnest(taken);
         EXCEPTION WHEN unique_violation THEN
             taken := NULL;
         END;
@@ -16903,11 +17039,7 @@ BEGIN
        OR (
            (one.key, CASE send WHEN 'once' THEN 0 ELSE one.digest END) IN (
                SELECT entry.key, CASE send WHEN 'once' THEN 0 ELSE entry.digest END
-               FROM (
-                   -- A chunk of entries has 16,384 positions (`position >> 14`). Eight hits in the sample suggest that
-                   -- it has about 1,000 of the offered rows.
-                   SELECT batch_id, chunk FROM sample_of_rows(keys) GROUP BY batch_id, chunk HAVING count(*) >= 8
-               ) AS near,
+               FROM chunks_with_rows(keys) AS near,
                     LATERAL (
                         SELECT *
                         FROM row_entries AS stored

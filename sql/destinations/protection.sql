@@ -24,6 +24,20 @@ GRANT EXECUTE ON FUNCTION protection_of TO PUBLIC;
 CREATE FUNCTION protection_gaps(destination uuid) RETURNS TABLE (version_digest text, missing text[])
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
+    -- Policy asks this for every job. Usually all hosts serve the active version and have refused no other.
+    IF NOT EXISTS (
+        SELECT FROM public.served_versions AS served
+        JOIN public.destination_versions USING (destination_id, digest)
+        WHERE destination_id = destination
+          AND in_force_since IS NULL
+          AND (SELECT stopped_at FROM public.hosts WHERE id = served.host_id) IS NULL
+    )
+       AND NOT EXISTS (
+           SELECT FROM public.hosts WHERE stopped_at IS NULL AND report -> 'refused_protection' ? destination::text
+       )
+    THEN
+        RETURN;
+    END IF;
     RETURN QUERY
     WITH active AS (
         SELECT description, chosen_at, target.revision, target.rules
@@ -74,7 +88,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION protection_gaps IS
     'Returns a row for each worker that serves the destination and has not stopped: the digest of its version, and the '
-    'required kinds of protection that this version lacks.';
+    'required kinds of protection that this version lacks. It may return no rows if no version lacks anything.';
 GRANT EXECUTE ON FUNCTION protection_gaps TO PUBLIC;
 
 CREATE FUNCTION missing_protection(destination uuid) RETURNS text[]

@@ -9,6 +9,39 @@
 -- number given to a piece, `planned_pieces`, how many pieces it should have, and `pieces_built_at`, the start of the
 -- build that last planned some.
 
+-- Two builds at once would each take some of the due rows, so the lines of one order could end up in two pieces. A job
+-- builds unless it has a fixed kept file, as every piece does. A build whose host has died counts until recovery has
+-- requeued its job, because the rows that it took are not due before then.
+CREATE FUNCTION waits_for_build(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+BEGIN
+    RETURN NOT EXISTS (SELECT FROM public.kept_files WHERE job_id = job.id AND is_fixed)
+       AND (SELECT rules @? '$.rows.queries.*.in_pieces' FROM public.destinations WHERE id = job.destination_id)
+       AND EXISTS (
+           SELECT FROM public.export_jobs AS other
+           WHERE destination_id = job.destination_id
+             AND status = 'Running'
+             -- Unlike EXISTS, a scalar subquery cannot become a join, so each job is looked up in the index.
+             AND (SELECT true FROM public.kept_files WHERE job_id = other.id AND is_fixed) IS NULL
+       );
+END $$;
+COMMENT ON FUNCTION waits_for_build IS
+    'True for a queued run that must wait because another run of its destination is building its pieces.';
+GRANT EXECUTE ON FUNCTION waits_for_build TO PUBLIC;
+
+-- This is volatile, so the statement after the advisory lock sees what the lock's previous holder committed.
+CREATE FUNCTION admit_build(job export_jobs) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    -- admit_claim takes the same lock.
+    PERFORM pg_advisory_xact_lock(hashtextextended(lower(endpoint), 1))
+    FROM public.destinations
+    WHERE id = job.destination_id;
+    RETURN (SELECT NOT public.waits_for_build(job));
+END $$;
+COMMENT ON FUNCTION admit_build IS
+    'True if a run may be claimed, because no other run of its destination is building. Other claims at its endpoint '
+    'wait until the caller commits.';
+GRANT EXECUTE ON FUNCTION admit_build TO PUBLIC;
+
 CREATE FUNCTION obstacle_to_pieces(of_job uuid, attempt uuid) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
     this_job export_jobs;

@@ -103,6 +103,7 @@ BEGIN
             SELECT to_jsonb(one) FROM exhausted_rates(job.destination_id) AS one ORDER BY has_room_at DESC LIMIT 1
         ),
         'sessions', exhausted_sessions(job.destination_id, NULL),
+        'waits_for_build', waits_for_build(job),
         -- A scheduled job must be built with the queries for which it was created. If the active version has others,
         -- this says whether a running host still has the job's own. Otherwise it is null.
         'own_query_is_served', (
@@ -127,8 +128,8 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION claim_obstacles IS
     'Returns what would keep every host from claiming a queued job that policy allows: recovery mode (`is_held`), a '
-    'rate or session limit, or the lack of a host with the right bundle. It takes no lock, so the result serves only '
-    'to explain a wait to people.';
+    'rate or session limit, another run''s build, or the lack of a host with the right bundle. It takes no lock, so '
+    'the result serves only to explain a wait to people.';
 GRANT EXECUTE ON FUNCTION claim_obstacles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 

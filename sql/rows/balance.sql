@@ -99,6 +99,8 @@ DECLARE
         WHEN this_batch.horizon < (SELECT checked_since FROM row_records WHERE id = this_batch.record_id) THEN 'unsure'
         ELSE 'late'
     END;
+    -- Only the rows that this leaves over need the comparison below.
+    rest record := count_unchanged_rows(keys, digests, amounts, currencies, creations);
     owed uuid[];
     owed_digests bigint[];
     owed_amounts numeric[];
@@ -112,7 +114,7 @@ BEGIN
     -- that was sent. `edited` keeps the rows whose amount has changed or whose key was reused. `created_by` is the time
     -- by which the recorded row had been created, so a source row that was created later has reused the key.
     WITH classified AS MATERIALIZED (
-        SELECT place, standing, digest <> digests[place] AS differs,
+        SELECT nth, place, standing, digest <> digests[place] AS differs,
                CASE WHEN digest <> digests[place] AND this_batch.send = 'once' THEN created_by END AS created_by,
                -- The amount that was sent is looked up only if the row's values have changed. Otherwise it equals the
                -- amount in the source.
@@ -138,7 +140,8 @@ BEGIN
                            ),
                        false
                    ) AS is_new
-        FROM status_of_rows(keys)
+        FROM status_of_rows(ARRAY(SELECT keys[one] FROM unnest(rest.places) AS one)) AS status (nth),
+             LATERAL (SELECT rest.places[nth] AS place) AS in_chunk
     ),
     priced AS MATERIALIZED (
         SELECT place, standing, differs, needs_ledger, is_new, amount, currency,
@@ -156,17 +159,17 @@ BEGIN
                        WHERE key = keys[place] AND is_current
                    )
                END AS sent
-        -- Turning the statuses into arrays pairs them with the parameter arrays by position, without a join.
+        -- Turning the statuses into arrays pairs them with the other arrays by position, without a join.
         FROM (
             SELECT array_agg(CASE WHEN is_new THEN 'owed' ELSE standing END) AS standings,
                    array_agg(differs) AS differences, array_agg(needs_ledger) AS needs, array_agg(is_new) AS new_flags,
                    array_agg(created_by) AS creation_limits
-            FROM (SELECT * FROM classified ORDER BY place) AS sorted
+            FROM (SELECT * FROM classified ORDER BY nth) AS sorted
         ) AS listed,
-             unnest(standings, differences, needs, new_flags, creation_limits, amounts, currencies, creations)
-                 WITH ORDINALITY AS one (
-                     standing, differs, needs_ledger, is_new, created_by, amount, currency, created, place
-                 )
+             unnest(
+                 standings, differences, needs, new_flags, creation_limits, rest.amounts, rest.currencies,
+                 rest.creations, rest.places
+             ) AS one (standing, differs, needs_ledger, is_new, created_by, amount, currency, created, place)
     ),
     edited AS MATERIALIZED (
         SELECT *
@@ -193,7 +196,7 @@ BEGIN
                   END
            ),
            (
-               SELECT jsonb_agg(tally)
+               SELECT rest.tallies || coalesce(jsonb_agg(tally), '[]')
                FROM (
                    SELECT standing,
                           CASE

@@ -19,6 +19,14 @@ COMMENT ON FUNCTION sample_of_rows IS
     'Looks up every 128th of these keys. For each that has a current entry, returns its batch and its chunk of 16,384 '
     'positions.';
 
+-- Eight hits in the sample suggest that a chunk has about 1,000 of the rows.
+CREATE FUNCTION chunks_with_rows(keys uuid[]) RETURNS TABLE (batch_id bigint, chunk integer) LANGUAGE sql STABLE AS $$
+    SELECT batch_id, chunk FROM sample_of_rows(keys) GROUP BY batch_id, chunk HAVING count(*) >= 8
+$$;
+COMMENT ON FUNCTION chunks_with_rows IS
+    'Returns the chunks of entries (`position >> 14`) that have so many of these keys that reading the whole chunk is '
+    'faster than looking each key up.';
+
 CREATE FUNCTION successor_of_batch(batch row_batches) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN
     IF NOT isempty(batch.held) OR is_batch_of_piece(batch) THEN

@@ -405,10 +405,10 @@ BEGIN
     -- time. The sample has every 128th key, so 1,024 rows give it eight keys.
     IF takes_all_new AND cardinality(keys) >= 1024 AND NOT EXISTS (SELECT FROM sample_of_rows(keys)) THEN
         BEGIN
-            INSERT INTO row_entries (key, digest, batch_id, position)
-            SELECT key, digest, of_batch, first_position + place - 1
-            FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place);
             taken := ARRAY(SELECT generate_series(first_position, first_position + cardinality(keys) - 1));
+            -- In the select list, unnest streams its rows. In FROM, it would store them first.
+            INSERT INTO row_entries (key, digest, batch_id, position)
+            SELECT unnest(keys), unnest(digests), of_batch, unnest(taken);
         EXCEPTION WHEN unique_violation THEN
             taken := NULL;
         END;
@@ -495,11 +495,7 @@ BEGIN
        OR (
            (one.key, CASE send WHEN 'once' THEN 0 ELSE one.digest END) IN (
                SELECT entry.key, CASE send WHEN 'once' THEN 0 ELSE entry.digest END
-               FROM (
-                   -- A chunk of entries has 16,384 positions (`position >> 14`). Eight hits in the sample suggest that
-                   -- it has about 1,000 of the offered rows.
-                   SELECT batch_id, chunk FROM sample_of_rows(keys) GROUP BY batch_id, chunk HAVING count(*) >= 8
-               ) AS near,
+               FROM chunks_with_rows(keys) AS near,
                     LATERAL (
                         SELECT *
                         FROM row_entries AS stored

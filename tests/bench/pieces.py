@@ -1,14 +1,17 @@
 """A run that is divided into pieces, and the statements that add such runs up."""
 
 import json
+from itertools import count
 from pathlib import Path
 
 from figures import Figures, Plan, Row, median
 from formats import edit
 from rig import WAYBILL, Rig, emptied_inbox
-from servers import Process, run, timed
+from servers import Process, distant, run, timed
 
 ROWS = 10
+# As many as a worker runs jobs at once by default.
+SESSIONS = 8
 ORDERS = """SELECT n AS id, (n % 100000 / 100.0)::numeric(12, 2) AS amount
 FROM generate_series(:first::integer, :last::integer) AS n"""
 LEDGER = 'all_rows = true\nrow_key = ["id"]\nsend = "once"\namount = "amount"\ncurrency = "EUR"'
@@ -20,6 +23,10 @@ def add_partner_with_pieces(rig: Rig, name: str, port: int | None) -> None:
     edit(f"partners/{name}/destinations.toml", "all_rows = true", LEDGER)
     manifest = Path(f"partners/{name}/partner.toml")
     manifest.write_text(manifest.read_text().partition("[options]")[0] + MEMBER)
+
+
+def set_sessions(name: str, sessions: int) -> None:
+    edit(f"partners/{name}/destinations.toml", "[destination.rules]", f"[destination.rules]\nsessions = {sessions}")
 
 
 def deliver_run(rig: Rig, host: Process, name: str, pieces: int, earlier_pieces: int = 0) -> float:
@@ -45,41 +52,62 @@ def database_bytes(rig: Rig) -> int:
     return int(rig.sql("SELECT pg_database_size(current_database())"))
 
 
+def deliver_plain(rig: Rig, host: Process, name: str, jobs: int) -> float:
+    seconds = rig.deliver(host, name, jobs, first=1, last=ROWS)
+    emptied_inbox(jobs)
+    return seconds
+
+
+def in_parallel(rig: Rig, plan: Plan, jobs: int, name: str, port: int) -> tuple[list[float], list[float]]:
+    """The seconds for so many pieces, and for as many plain jobs."""
+    rig.add(f"{name}-plain", ORDERS, port)
+    add_partner_with_pieces(rig, f"{name}-pieces", port)
+    set_sessions(f"{name}-pieces", SESSIONS)
+    earlier = count(0, jobs)
+
+    def turn() -> dict[str, float]:
+        plain = deliver_plain(rig, host, f"{name}-plain", jobs)
+        return {"plain": plain, "pieces": deliver_run(rig, host, f"{name}-pieces", jobs, next(earlier))}
+
+    with rig.host() as host:
+        got = plan.turns(turn)
+    for kind in ("plain", "pieces"):
+        rig.remove(f"{name}-{kind}")
+    return got["pieces"], got["plain"]
+
+
 def one_run(rig: Rig, plan: Plan) -> Figures:
     jobs = plan.size(600, 200)
+    work, against = f"{jobs} pieces of {ROWS} rows with amounts, `sessions = {SESSIONS}`", f"{jobs} plain jobs"
+    yield Row(work, against, "s", *in_parallel(rig, plan, jobs, "near", rig.ssh_port))
+    with distant(rig.ssh_port, 0.02) as far:
+        yield Row("those pieces, 20 ms away", "those jobs", "s", *in_parallel(rig, plan, jobs, "far", far))
+
     # Each turn has a destination of its own, so that its statement has one run.
     names = [f"orders{turn}" for turn in range(plan.turn_count)]
     for name in names:
         add_partner_with_pieces(rig, name, rig.ssh_port)
-    for name in ("plain", "single"):
-        rig.add(name, ORDERS, rig.ssh_port)
-    edit("partners/single/destinations.toml", "[destination.rules]", "[destination.rules]\nsessions = 1")
-
-    def plain_jobs(name: str) -> float:
-        seconds = rig.deliver(host, name, jobs, first=1, last=ROWS)
-        emptied_inbox(jobs)
-        return seconds
+    rig.add("single", ORDERS, rig.ssh_port)
+    set_sessions("single", 1)
 
     def turn() -> dict[str, float]:
         name, at_first = names.pop(), database_bytes(rig)
-        plain, single = plain_jobs("plain"), plain_jobs("single")
+        single = deliver_plain(rig, host, "single", jobs)
         with_plain = database_bytes(rig)
         return {
-            "plain": plain,
             "single": single,
             "pieces": deliver_run(rig, host, name, jobs),
-            "kB a job": (with_plain - at_first) / (2 * jobs) / 1000,
+            "kB a job": (with_plain - at_first) / jobs / 1000,
             "kB a piece": (database_bytes(rig) - with_plain) / jobs / 1000,
             "statement": 1000 * time_statement(name, jobs),
-            "list": 1000 * time_list("plain", jobs),
+            "list": 1000 * time_list("single", jobs),
             "statement as JSON": 1000 * time_statement(name, jobs, "--json"),
-            "list as JSON": 1000 * time_list("plain", jobs, "--json"),
+            "list as JSON": 1000 * time_list("single", jobs, "--json"),
         }
 
     with rig.host() as host:
         got = plan.turns(turn)
-    yield Row(f"{jobs} pieces of {ROWS} rows with amounts", f"{jobs} plain jobs", "s", got["pieces"], got["plain"])
-    yield Row("those pieces", "those jobs with `sessions = 1`", "s", got["pieces"], got["single"])
+    yield Row("those pieces on loopback, one at a time", "jobs with `sessions = 1`", "s", got["pieces"], got["single"])
     yield Row("the statement of that run", f"listing {jobs} jobs", "ms", got["statement"], got["list"])
     as_json = got["statement as JSON"], got["list as JSON"]
     yield Row("that statement as JSON, with each piece", "that list as JSON", "ms", *as_json)

@@ -48,8 +48,12 @@ SCHEDULE = '[[shared.schedule]]\nname = "{}"\ncron = "0 6 * * {}"\nmissed = "mer
 DESTINATION = '[[destination]]\nid = "{}"\nname = "{}"\ntenant = "{}"\npath = "{}"'
 
 
+def is_healthy(seed: int) -> bool:
+    return seed % 10 == 0
+
+
 class Bundle:
-    def __init__(self, shape: str, random: Random, source_url: str, is_healthy: bool) -> None:
+    def __init__(self, shape: str, random: Random, source_url: str, seed: int) -> None:
         self.name, self.source_url = shape, source_url
         self.is_scheduled = random.random() < 0.7
         self.has_answers = random.random() < 0.7
@@ -61,8 +65,9 @@ class Bundle:
         self.has_serials = random.random() < 0.4 and shape != "pieces"
         # Without proof, each outcome is unknown until an answer or a person settles it.
         self.has_proof = random.random() < 0.8
-        self.rests_at_weekends = is_healthy
-        if is_healthy:
+        self.sends_in_parallel = shape == "pieces" and seed % 3 != 2
+        self.rests_at_weekends = is_healthy(seed)
+        if is_healthy(seed):
             # These would need a person although nothing has gone wrong.
             self.needs_approval, self.has_max_rows, self.has_proof = False, False, True
         # People edit the remaining settings.
@@ -112,6 +117,7 @@ class Bundle:
             "approval = true" * self.needs_approval,
             'keep_files = "5d"' * self.keeps_files,
             "serial = { first = 1 }" * self.has_serials,
+            "sessions = 4" * self.sends_in_parallel,
             "in_ordr = true" * self.has_typo,
             schedule * (self.is_scheduled and not self.has_lost_schedule),
             *(DESTINATION.format(self.destination(one), self.name, one, self.folder(one)) for one in TENANTS),

@@ -8,7 +8,7 @@ from typing import Any
 import events
 import judge
 import people
-from bundle import SHAPES, Bundle
+from bundle import SHAPES, Bundle, is_healthy
 from destination import Broken
 from installation import TENANTS, Installation
 from partner import SOURCE, Partner, keys
@@ -27,8 +27,8 @@ class Life:
     def __init__(self, waybill: Installation, seed: int) -> None:
         self.waybill, self.random, self.today = waybill, Random(seed), 0
         self.months: set[str] = set()
-        self.is_healthy = seed % 10 == 0
-        self.bundles = [Bundle(shape, self.random, waybill.url, self.is_healthy) for shape in SHAPES]
+        self.is_healthy = is_healthy(seed)
+        self.bundles = [Bundle(shape, self.random, waybill.url, seed) for shape in SHAPES]
         self.partners = [Partner(waybill, bundle, tenant, seed) for bundle in self.bundles for tenant in TENANTS]
 
     def active(self) -> list[Partner]:

@@ -72,7 +72,7 @@ pub(super) fn read(
                 the partner has not collected yet would be lost; remove `overwrites_last`, or use `send = \"all\"`";
             return Err(at.fault(&["queries", name, "send"], what));
         }
-        imply(rules).map_err(|(key, what)| at.fault(&["rules", key], what))?;
+        imply(rules, manifest).map_err(|(key, what)| at.fault(&["rules", key], what))?;
     }
     Ok(rows)
 }
@@ -145,7 +145,7 @@ fn check_options(query: &WrittenQuery, queries: usize) -> Result<(), (&'static s
     }
 }
 
-fn imply(rules: &mut DestinationRules) -> Result<(), (&'static str, &'static str)> {
+fn imply(rules: &mut DestinationRules, manifest: &Manifest) -> Result<(), (&'static str, &'static str)> {
     if rules.files == Some(true) {
         return Err((
             "files",
@@ -153,12 +153,15 @@ fn imply(rules: &mut DestinationRules) -> Result<(), (&'static str, &'static str
              already sent rows from them; remove `files = true`",
         ));
     }
-    if rules.sessions.is_some_and(|sessions| sessions > NonZeroU32::MIN) {
+    // Pieces have their rows already, so several can be sent at once. Their runs still build one at a time
+    // (`admit_build` in sql/pieces/creation.sql).
+    if rules.sessions.is_some_and(|sessions| sessions > NonZeroU32::MIN) && manifest.pieces().is_none() {
         return Err((
             "sessions",
-            "a destination that sends each row once runs one job at a time, because two would split the due rows between their files; remove `sessions`",
+            "a destination that sends each row once runs one job at a time, because two would split the due rows \
+             between their files; remove `sessions`, or divide the query into `pieces`, which can be sent in parallel",
         ));
     }
-    (rules.files, rules.sessions) = (Some(false), Some(NonZeroU32::MIN));
+    (rules.files, rules.sessions) = (Some(false), rules.sessions.or(Some(NonZeroU32::MIN)));
     Ok(())
 }

@@ -24,6 +24,8 @@ pub struct ClaimObstacles {
     pub rate: Option<ExhaustedRate>,
     /// The limit of sessions, if all are in use.
     pub sessions: Option<u32>,
+    /// Another run of the destination is building its pieces.
+    pub waits_for_build: bool,
     /// Whether a running host still has the job's own query. It is set only if the job was scheduled with another query
     /// than the active one.
     pub own_query_is_served: Option<bool>,
@@ -113,6 +115,10 @@ pub fn waits(facts: &PolicyInput<'_>, conditions: &Conditions, obstacles: &Claim
     }));
     waits.extend(outage);
     waits.extend(obstacles.sessions.map(|most| WaitReason::Sessions { most }));
+    waits.extend(obstacles.waits_for_build.then(|| WaitReason::Pieces {
+        sentence: "The job is waiting until another run of its destination has built its pieces.".to_owned(),
+        ended_by: EndedBy::Waybill,
+    }));
     waits.extend(obstacles.broker_is_away.then_some(WaitReason::BrokerAway));
     waits
 }

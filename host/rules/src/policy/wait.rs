@@ -44,7 +44,7 @@ pub enum WaitReason {
         why: Option<String>,
         ended_by: EndedBy,
     },
-    /// A run waits for its pieces.
+    /// A run waits for its pieces, or until another run has built its own.
     Pieces {
         sentence: String,
         ended_by: EndedBy,

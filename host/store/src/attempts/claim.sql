@@ -21,7 +21,8 @@ WITH claimed AS (
       AND coalesce(job.not_before <= clock_timestamp(), true)
       AND history_is_known(job.id, job.known_system, job.known_timeline, false)
       AND EXISTS (SELECT FROM destinations AS destination WHERE destination.id = job.destination_id AND destination.enabled
-                    AND (NOT destination.rules ? 'in_order' OR admit_in_order(job)))
+                    AND (NOT destination.rules ? 'in_order' OR admit_in_order(job))
+                    AND (job.piece_of IS NOT NULL OR NOT destination.rules @? '$.rows.queries.*.in_pieces' OR admit_build(job)))
       AND (SELECT admit_claim(destination_id, $2, $5) FROM export_jobs WHERE id = $1 AND status = (SELECT 'Queued'))
     RETURNING job.id, job.tenant_id, job.attempt_id, job.attempt_count, job.version, job.destination_id, job.delivery_key,
               job.scope, job.created_at, job.occurrence, job.claimed_by, job.replaces_job_id, job.overwrite_agreement_ref, job.built_by),

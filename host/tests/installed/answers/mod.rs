@@ -8,6 +8,7 @@ mod doubts;
 mod fetching;
 mod judged;
 mod labels;
+mod large_files;
 mod matching;
 mod mentions;
 mod notices;

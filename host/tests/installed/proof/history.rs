@@ -117,8 +117,10 @@ pub const ONCE: &str = "once";
 pub const CHANGES: &str = "changes";
 /// The destination whose partner answers each file, and the beginning of its keys.
 pub const ANSWERED: &str = "answered";
+/// The destination that gets a piece for each order, and the beginning of its keys.
+pub const ORDERS: &str = "orders";
 /// These destinations have their own clients and checks.
-pub const APART: [&str; 4] = [SETS, ONCE, CHANGES, ANSWERED];
+pub const APART: [&str; 5] = [SETS, ONCE, CHANGES, ANSWERED, ORDERS];
 /// Where `waybill purge` writes what it removes.
 pub const PURGED: &str = "purged";
 

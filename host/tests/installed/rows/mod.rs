@@ -7,6 +7,7 @@ mod giving_up;
 mod moving;
 mod ordinary;
 mod owed;
+mod parallel_pieces;
 mod pieces;
 mod plans;
 mod promise;

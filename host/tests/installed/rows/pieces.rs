@@ -26,7 +26,7 @@ pub(super) async fn warehouse() -> anyhow::Result<SftpPartner> {
 }
 
 /// How often the file of each of these orders has appeared.
-fn arrivals<const N: usize>(acme: &SftpPartner, orders: [u32; N]) -> [usize; N] {
+pub(super) fn arrivals<const N: usize>(acme: &SftpPartner, orders: [u32; N]) -> [usize; N] {
     orders.map(|order| acme.server.appearances(&format!("/order-{order}.csv")).len())
 }
 

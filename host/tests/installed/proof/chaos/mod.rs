@@ -7,6 +7,7 @@ mod clients;
 mod faults;
 mod operator;
 mod partner;
+mod pieces;
 mod resources;
 mod rows;
 mod schedule;
@@ -76,7 +77,8 @@ async fn run(world: &World, machines: &mut Machines, seed: u64, minutes: u64) ->
     let rows = world.rows.run(world, StdRng::seed_from_u64(seed << 8 | 4));
     let mut answers_dice = StdRng::seed_from_u64(seed << 8 | 5);
     let answers = world.answers.run(world, &mut answers_dice);
-    tokio::try_join!(Box::pin(faults), clients, Box::pin(sets), Box::pin(rows), Box::pin(answers))?;
+    let pieces = world.pieces.run(world, StdRng::seed_from_u64(seed << 8 | 6));
+    tokio::try_join!(Box::pin(faults), clients, Box::pin(sets), Box::pin(rows), Box::pin(answers), Box::pin(pieces))?;
 
     let scheduled = first_run..now();
     let single_files = async {
@@ -124,6 +126,8 @@ async fn run(world: &World, machines: &mut Machines, seed: u64, minutes: u64) ->
     world.sets.check(world).await?;
     futures::future::try_join_all([ONCE, CHANGES].map(|name| world.rows.settle(world, name))).await?;
     world.rows.check(world).await?;
+    world.pieces.settle(world).await?;
+    world.pieces.check(world).await?;
     answers_settled?;
     world.answers.check(world).await?;
     println!("before: {before:?}\nafter:  {:?}\nclean", Resources::at_rest(world, machines, Some(&before)).await?);

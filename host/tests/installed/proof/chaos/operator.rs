@@ -8,6 +8,7 @@ use rand::rngs::StdRng;
 use serde_json::{Value, json};
 use waybill_tests::wait;
 
+use super::pieces::Pieces;
 use super::schedule;
 use super::world::{DESTINATIONS, World};
 use crate::proof::api::{Answer, text};
@@ -110,6 +111,7 @@ async fn accept_loss(world: &World, dice: &mut StdRng) -> anyhow::Result<()> {
     }
     world.api.insist("POST database/acceptances", &json!({ "all": true, "lost": "some seconds" })).await?;
     world.rows.commits_were_lost(world)?;
+    Pieces::commits_were_lost(world)?;
     world.answers.commits_were_lost(world, dice)?;
     schedule::resume(world).await?;
     world.give_standing_orders().await?;

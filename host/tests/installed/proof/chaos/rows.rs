@@ -126,7 +126,7 @@ impl Rows {
         self.notes.borrow_mut().losses.push(files.len());
         let rows = files.iter().filter(|file| file.name.starts_with(ONCE)).flat_map(|file| &file.rows);
         skip_and_confirm(world, ONCE, rows.map(|(id, _)| id))?;
-        skip_and_confirm(world, CHANGES, [].iter())
+        skip_and_confirm(world, CHANGES, std::iter::empty::<i32>())
     }
 
     /// Settles all jobs of a destination, and then has one more file delivered to it.
@@ -193,12 +193,12 @@ impl Rows {
 }
 
 /// Records rows as sent, and ends the destination's wait after a restore.
-pub fn skip_and_confirm<'a>(
+pub fn skip_and_confirm(
     world: &World,
     destination: &str,
-    ids: impl Iterator<Item = &'a i32>,
+    keys: impl Iterator<Item = impl ToString>,
 ) -> anyhow::Result<()> {
-    let keys: Vec<_> = ids.map(i32::to_string).collect();
+    let keys: Vec<_> = keys.map(|key| key.to_string()).collect();
     if !keys.is_empty() {
         std::fs::write(world.acme.path("keys.txt"), keys.join("\n"))?;
         world.acme.ok(&format!("waybill row skip {destination} --keys keys.txt --reason 'their files'"));

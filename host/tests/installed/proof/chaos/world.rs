@@ -12,6 +12,7 @@ use waybill_tests::nats::NatsServer;
 use super::answers::Answers;
 use super::faults::Machines;
 use super::partner::Partner;
+use super::pieces::Pieces;
 use super::rows::Rows;
 use super::schedule::{self, Schedule};
 use super::sets::Sets;
@@ -26,6 +27,7 @@ pub struct World {
     pub schedule: Schedule,
     pub sets: Sets,
     pub rows: Rows,
+    pub pieces: Pieces,
     pub answers: Answers,
     pub notes: RefCell<Notes>,
     /// Each begins with its destination.
@@ -54,6 +56,7 @@ impl World {
         history::add_partner_with_query(&acme, schedule::DESTINATION, &login, schedule::QUERY);
         Sets::add_partner(&acme, &partner.login);
         let rows = Rows::add_partners(&acme, &partner.login).await?;
+        Pieces::add_partner(&acme, &partner.login);
         let answers = Answers::add_partner(&acme, &partner.login)?;
         for name in &DESTINATIONS[..2] {
             acme.edit(&format!("partners/{name}/destinations.toml"), "scope = [", "keep_files = '2s'\nscope = [");
@@ -81,6 +84,7 @@ impl World {
             schedule,
             sets,
             rows,
+            pieces: Pieces::default(),
             answers,
             notes,
             keys,
