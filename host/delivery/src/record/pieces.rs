@@ -2,6 +2,7 @@
 //!
 //! A run is a job whose rows are split into several deliveries, the pieces. Each piece gets a job of its own.
 
+use futures::future::join_all;
 use uuid::Uuid;
 use waybill_attempt::{AttemptEnd, ReleaseReason};
 use waybill_plugin::{BuiltDelivery, OutgoingFile};
@@ -9,6 +10,7 @@ use waybill_rules::export_size::SmallExport;
 use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::status::FailureReason;
 use waybill_rules::pieces::piece_key;
+use waybill_store::kept_files::StoredFile;
 use waybill_store::pieces::{self, NewPiece, PiecesOutcome};
 use waybill_store::{self as store, StoreError};
 use waybill_uploads::UploadError;
@@ -18,6 +20,7 @@ use super::JobRecord;
 /// A statement creates at most this many pieces, and takes no further one once it has this many rows.
 const PIECES_AT_ONCE: usize = 100;
 const ROWS_AT_ONCE: u64 = 16_384;
+const STORED_AT_ONCE: usize = 4;
 
 impl JobRecord {
     /// The number of the run's latest piece. Another attempt may have built some since the conditions were read.
@@ -71,31 +74,50 @@ impl JobRecord {
         let mut outcome = pieces::plan(&self.pool, JobId(self.job), AttemptId(self.attempt), &keys).await?;
         let mut rest = all.into_iter().zip(positions);
         while outcome == PiecesOutcome::Done && rest.len() > 0 {
-            let (mut next, mut rows) = (Vec::new(), 0);
+            let (mut next, mut next_files, mut rows) = (Vec::new(), Vec::new(), 0);
             while next.len() < PIECES_AT_ONCE
                 && rows < ROWS_AT_ONCE
                 && let Some(((file, piece), positions)) = rest.next()
             {
                 rows += piece.rows;
-                next.push(NewPiece {
-                    key: piece.key.clone(),
-                    value: piece.value.clone(),
-                    serial: piece.serial,
-                    positions,
-                    taken: piece.rows,
-                    dropped: piece.dropped,
-                    file: self.store_file(file, begun).await?,
-                });
+                next_files.push(file);
+                next.push((piece, positions));
             }
+            let stored = self.store_in_parallel(&next_files, begun).await?;
+            let next = next.into_iter().zip(stored).map(|((piece, positions), file)| NewPiece {
+                key: piece.key.clone(),
+                value: piece.value.clone(),
+                serial: piece.serial,
+                positions,
+                taken: piece.rows,
+                dropped: piece.dropped,
+                file,
+            });
             outcome = pieces::add(
                 &self.pool,
                 JobId(self.job),
                 AttemptId(self.attempt),
-                &next,
+                &next.collect::<Vec<_>>(),
                 self.keeping.keep_seconds.unwrap_or(0),
             )
             .await?;
         }
         Ok(outcome)
+    }
+
+    /// Stores a few files at a time, so that their commits share the database's flushes.
+    async fn store_in_parallel(
+        &self,
+        files: &[&OutgoingFile],
+        begun: &mut Vec<Uuid>,
+    ) -> Result<Vec<StoredFile>, UploadError> {
+        let mut stored = Vec::new();
+        for group in files.chunks(STORED_AT_ONCE) {
+            let mut ids = vec![Vec::new(); group.len()];
+            let results = join_all(group.iter().zip(&mut ids).map(|(file, ids)| self.store_file(file, ids))).await;
+            begun.extend(ids.concat());
+            stored.extend(results.into_iter().collect::<Result<Vec<_>, _>>()?);
+        }
+        Ok(stored)
     }
 }
