@@ -2007,6 +2007,8 @@ CREATE TABLE row_batches (
     -- Under keep_rows: each sent row that this build has read was taken, or recorded in reread_rows, at or after this
     -- time.
     reads_since timestamp with time zone,
+    -- True if rows became due during the build, so that it may have passed over some of them. Otherwise null.
+    may_lack_due_rows boolean,
     CONSTRAINT ck_row_batches_kind CHECK (
 CASE kind
     WHEN 'file'::text THEN ((num_nonnulls(job_id, attempt_id) = 2) AND (num_nonnulls(decided_by, reason) = 0))

@@ -73,6 +73,20 @@ COMMENT ON FUNCTION add_owed_rows IS
     'row_debts.why. `surplus` means that the batch left the rows for a later file, so a decision about its own file '
     'does not cover them.';
 
+CREATE FUNCTION note_rows_made_due(of_ledger integer) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+BEGIN
+    -- The index on this expression finds the unfinished batches.
+    UPDATE row_batches
+    SET may_lack_due_rows = true
+    WHERE record_id = of_ledger
+      AND coalesce(built_at, 'infinity') = 'infinity'
+      AND is_open
+      AND may_lack_due_rows IS NULL;
+END $$;
+COMMENT ON FUNCTION note_rows_made_due IS
+    'Tells the running builds of a ledger that rows have become due, which they may already have passed over. Such a '
+    'build marks no row as missing from its query (finish_rows), and creates no pieces (plan_pieces).';
+
 CREATE FUNCTION owe_again(batch row_batches, keys uuid[], digests bigint[]) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
@@ -85,6 +99,7 @@ BEGIN
     WHERE key = ANY (keys);
     UPDATE row_batches SET has_debts = true WHERE id = batch.id AND FOUND;
     PERFORM add_owed_rows(batch, keys, digests, CASE WHEN batch.holds_returned THEN 'held' ELSE 'due' END);
+    PERFORM note_rows_made_due(batch.record_id);
 END $$;
 COMMENT ON FUNCTION owe_again IS
     'Makes rows that a batch had taken owed again, because they did not arrive or a person has decided to send them '

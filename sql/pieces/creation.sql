@@ -72,6 +72,9 @@ DECLARE
 BEGIN
     IF obstacle IS NOT NULL THEN
         RETURN obstacle;
+    -- The build may have taken only the later lines of an order that became due meanwhile.
+    ELSIF EXISTS (SELECT FROM row_batches WHERE job_id = of_job AND attempt_id = attempt AND may_lack_due_rows) THEN
+        RETURN 'RowsMovedOn';
     ELSIF EXISTS (
         SELECT FROM unnest(keys) AS key
         -- Unlike EXISTS, a scalar subquery cannot become a join, so each key is looked up in the index.
@@ -108,7 +111,8 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION plan_pieces IS
     'Records that a build has produced pieces with these delivery keys, before any of them is created. Returns Done, '
-    'KeyTaken if one of the keys exists, or the result of obstacle_to_pieces.';
+    'KeyTaken if one of the keys exists, RowsMovedOn if rows became due during the build, or the result of '
+    'obstacle_to_pieces.';
 GRANT EXECUTE ON FUNCTION plan_pieces TO waybill_worker;
 
 CREATE FUNCTION divide_batch(run_batch bigint, piece_batches bigint[], starts integer[], until integer) RETURNS void

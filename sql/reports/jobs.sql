@@ -103,6 +103,9 @@ BEGIN
             SELECT to_jsonb(one) FROM exhausted_rates(job.destination_id) AS one ORDER BY has_room_at DESC LIMIT 1
         ),
         'sessions', exhausted_sessions(job.destination_id, NULL),
+        'sessions_are_reduced', EXISTS (
+            SELECT FROM destinations WHERE id = job.destination_id AND one_session_until > statement_timestamp()
+        ),
         'waits_for_build', waits_for_build(job),
         -- A scheduled job must be built with the queries for which it was created. If the active version has others,
         -- this says whether a running host still has the job's own. Otherwise it is null.

@@ -123,6 +123,7 @@ BEGIN
             PERFORM write_off(batch.record_id, keys, person, stated_reason);
         ELSE
             UPDATE row_debts SET why = CASE decision WHEN 'held' THEN 'held' ELSE 'due' END WHERE key = ANY (keys);
+            PERFORM note_rows_made_due(batch.record_id) WHERE decision = 'owed';
         END IF;
         RETURN cardinality(keys);
     END LOOP;
@@ -135,16 +136,23 @@ COMMENT ON FUNCTION decide_rows_of IS
 GRANT EXECUTE ON FUNCTION decide_rows_of TO waybill_api;
 
 CREATE FUNCTION make_due(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+DECLARE
+    origin bigint;
 BEGIN
     PERFORM extend_lookback_for(keys);
     -- `seen_by` is the latest batch whose query returned the row. Advancing it keeps a build that is already running
     -- from marking the row as missing.
-    UPDATE row_debts SET why = 'due', is_missing = false, seen_by = (SELECT max(id) FROM row_batches)
-    WHERE key = ANY (keys) AND why IN ('late', 'unsure', 'held');
+    WITH made_due AS (
+        UPDATE row_debts SET why = 'due', is_missing = false, seen_by = (SELECT max(id) FROM row_batches)
+        WHERE key = ANY (keys) AND why IN ('late', 'unsure', 'held')
+        RETURNING batch_id
+    )
+    SELECT min(batch_id) INTO origin FROM made_due;
+    PERFORM note_rows_made_due(record_id) FROM row_batches WHERE id = origin;
 END $$;
 COMMENT ON FUNCTION make_due IS
-    'Makes these rows due for the next file if they are late, unsure or on hold. For late and unsure rows, the query '
-    'of that file reads as far back as the balance that found them.';
+    'Makes these rows of one ledger due for the next file if they are late, unsure or on hold. For late and unsure '
+    'rows, the query of that file reads as far back as the balance that found them.';
 
 CREATE FUNCTION withdraw_missing_rows(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

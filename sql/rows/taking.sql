@@ -528,6 +528,8 @@ BEGIN
         UPDATE row_batches SET rows_gone = greatest(0, rows_taken - rows_seen)
         WHERE id = ANY (unsettled_batches_covered_by(this_batch));
         PERFORM withdraw_unseen_rows(this_batch);
+    END IF;
+    IF this_batch.is_whole AND this_batch.may_lack_due_rows IS NULL THEN
         -- The batch has read its whole query, so an owed row that it was not offered is missing from the source.
         -- `seen_by` is the id of the latest batch that was offered the row, and `carried_by` that of a batch whose file
         -- has it now. Late and unsure rows are exempt, because a build does not read that far back. The limit keeps

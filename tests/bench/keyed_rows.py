@@ -32,6 +32,15 @@ def job(rig: Rig, host: Process, name: str, leaving: int, **scope: object) -> fl
     return rig.between("Claimed", "Finished")
 
 
+def time_bare_insert(rig: Rig) -> float:
+    """The least that a first export can cost PostgreSQL. The ledger must be empty, and is left so."""
+    rig.sql("CHECKPOINT")
+    insert = "INSERT INTO row_entries (key, digest, batch_id, position) SELECT id, number, 0, number FROM contacts"
+    seconds = timed("psql", rig.url(), "-c", insert)
+    rig.sql("TRUNCATE row_entries")
+    return seconds
+
+
 def speed(rig: Rig, plan: Plan) -> Figures:
     rows, fresh = plan.size(1_000_000, 200_000), count(STEP, STEP)
     create_contacts(rig, rows)
@@ -45,7 +54,7 @@ def speed(rig: Rig, plan: Plan) -> Figures:
 
     def turn() -> dict[str, float]:
         rig.sql("TRUNCATE row_entries")
-        taken = {"plain": seconds("plain", rows)}
+        taken = {"plain": seconds("plain", rows), "insert": time_bare_insert(rig)}
         for name in ("once", "changes"):
             taken |= {f"first {name}": seconds(name, rows), name: seconds(name, rows // 100, next(fresh))}
         return taken
@@ -56,6 +65,7 @@ def speed(rig: Rig, plan: Plan) -> Figures:
         work, plain = f'{rows:,} rows with `send = "{name}"`', taken["plain"]
         yield Row(f"{work}, all new", "the same job without `row_key`", "s", taken[f"first {name}"], plain)
         yield Row(f"{work}, 1 % new", "the same job without `row_key`", "s", taken[name], plain)
+    yield Row("one `INSERT` of as many rows into the ledger, without a host", "that job", "s", taken["insert"], plain)
 
 
 def growth(rig: Rig, plan: Plan) -> Figures:
@@ -95,6 +105,7 @@ def balance(rig: Rig, plan: Plan) -> Figures:
     recent = " WHERE :delivered_until::timestamptz < now() - interval '1 day'"
     add(rig, "all", CONTACTS, "once")
     add(rig, "half", CONTACTS, "once")
+    add(rig, "plain", CONTACTS, None)
     for name, condition in {"all": "", "half": " AND number % 2 = 0"}.items():
         file = Path(f"partners/{name}/destinations.toml")
         file.write_text(file.read_text().replace("FROM contacts", f"FROM contacts{recent}{condition}"))
@@ -109,7 +120,8 @@ def balance(rig: Rig, plan: Plan) -> Figures:
     def turn() -> dict[str, float]:
         rig.sql("TRUNCATE row_entries, row_batches CASCADE")
         rig.sql("CHECKPOINT")
-        export = job(rig, host, "all", rows, changing=0, all=0)
+        export = job(rig, host, "plain", rows, changing=0, all=0)
+        job(rig, host, "all", rows, changing=0, all=0)
         rig.sql("CHECKPOINT")
         return {"export": export, "balance": timed(*remote, "partner", "balance", "all")}
 
@@ -122,5 +134,6 @@ def balance(rig: Rig, plan: Plan) -> Figures:
     with rig.host() as host:
         taken = plan.turns(turn)
         job(rig, host, "half", rows // 2, changing=0, all=0)
-    yield Row(f"a balance of {rows:,} delivered rows", "their first export", "s", taken["balance"], taken["export"])
+    work = f"a balance of {rows:,} delivered rows"
+    yield Row(work, "their export without `row_key`", "s", taken["balance"], taken["export"])
     yield Row("the host's peak memory in it", "half of the rows", "MiB", peak("all", rows), peak("half", rows // 2))

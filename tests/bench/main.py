@@ -1,11 +1,13 @@
 """Measures Waybill beside its peers. docs/reference/benchmarks.md has the method."""
 
 import argparse
+import platform
 import re
 import shutil
 import signal
 import sys
 import time
+from pathlib import Path
 
 import answers
 import formats
@@ -47,6 +49,14 @@ GROUPS = {
 }
 
 
+def processor() -> str:
+    """Its name, and whether it lacks the SHA instructions on which several figures depend."""
+    facts = Path("/proc/cpuinfo").read_text()
+    named = re.search(r"model name\s*: (.*)", facts)
+    name = re.sub(r"\((R|TM)\)", "", named[1]) if named else platform.machine()
+    return name if re.search(r"\b(sha_ni|sha2)\b", facts) else f"{name} without SHA instructions"
+
+
 def measure(group: str, plan: Plan, write: bool) -> None:
     began = time.monotonic()
     print(f"\n{group}", flush=True)
@@ -55,6 +65,7 @@ def measure(group: str, plan: Plan, write: bool) -> None:
     parts = [figure for figure in figures if not isinstance(figure, Row)]
     if rows := [str(row) for row in figures if isinstance(row, Row)]:
         parts.insert(0, "\n".join([Row.HEAD, *rows]))
+    parts.append(f"Processor: {processor()}.")
     print(*parts, f"({time.monotonic() - began:.0f} s)", sep="\n", flush=True)
     if write:
         text = ""

@@ -39,7 +39,6 @@ SOURCES = (
     "retention/rows.sql",
     "rows/*.sql",
     "sets/pieces.sql",
-    "states/rows.sql",
     "triggers/amounts.sql",
     "triggers/contradictions.sql",
     "verdicts/*.sql",

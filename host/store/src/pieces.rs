@@ -41,7 +41,7 @@ pub enum PiecesOutcome {
     Canceled,
     NeedsApproval,
     KeyTaken,
-    /// Rows were skipped, or have turned out to be delivered, since the build took them.
+    /// Rows became due during the build, or were skipped or turned out to be delivered since it took them.
     RowsMovedOn,
     /// The serial number counter has changed since the build read it.
     CounterMovedOn,

@@ -44,7 +44,7 @@ impl JobRecord {
         match outcome {
             Ok(PiecesOutcome::Done) => released(&format!("Pieces built and stored: {}.", built.files.len())),
             Ok(PiecesOutcome::Canceled) => released("The rest of the run was canceled."),
-            Ok(PiecesOutcome::RowsMovedOn) => released("Some rows are no longer due, so the rest is built again."),
+            Ok(PiecesOutcome::RowsMovedOn) => released("Other rows are due now, so the rest is built again."),
             Ok(PiecesOutcome::CounterMovedOn) => {
                 released("The next serial number has changed, so the rest is built again.")
             }

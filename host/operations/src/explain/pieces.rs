@@ -69,7 +69,9 @@ impl Record {
                 Some("The remaining rows will be rebuilt.".to_owned())
             }
             Status::Running => Some("It is building pieces.".to_owned()),
-            Status::Rejected if is_incomplete => Some("The run ended before all pieces were built.".to_owned()),
+            Status::Rejected if is_incomplete => {
+                Some("The run ended before all of its rows were delivered.".to_owned())
+            }
             Status::Failed | Status::Rejected => {
                 cause(job, self.family.events(job.id)).map(|why| format!("The rest could not be built. {why}"))
             }

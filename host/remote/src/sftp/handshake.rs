@@ -69,7 +69,10 @@ pub(super) async fn handshake(
             },
             (russh::Error::NoCommonAlgo { theirs, .. }, _) => context.protocol(algorithms::advice(&theirs)),
             (error, _) if is_transport(&error) => {
-                context.unreachable(format!("the SSH handshake was cut short ({error})"))
+                context.unreachable(format!(
+                    "the SSH handshake was cut short ({error}), as happens if the server allows fewer connections \
+                     than the destination's `sessions`"
+                ))
             }
             (error, _) => context.protocol(format!("the SSH handshake failed: {error}")),
         });

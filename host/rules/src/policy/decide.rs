@@ -24,6 +24,8 @@ pub struct ClaimObstacles {
     pub rate: Option<ExhaustedRate>,
     /// The limit of sessions, if all are in use.
     pub sessions: Option<u32>,
+    /// Waybill has lowered that limit to one for a while, because of the server's replies.
+    pub sessions_are_reduced: bool,
     /// Another run of the destination is building its pieces.
     pub waits_for_build: bool,
     /// Whether a running host still has the job's own query. It is set only if the job was scheduled with another query
@@ -114,7 +116,9 @@ pub fn waits(facts: &PolicyInput<'_>, conditions: &Conditions, obstacles: &Claim
         is_of_endpoint: rules.is_none_or(|rules| rules.rate != Some(rate)),
     }));
     waits.extend(outage);
-    waits.extend(obstacles.sessions.map(|most| WaitReason::Sessions { most }));
+    waits.extend(
+        obstacles.sessions.map(|most| WaitReason::Sessions { most, is_reduced: obstacles.sessions_are_reduced }),
+    );
     waits.extend(obstacles.waits_for_build.then(|| WaitReason::Pieces {
         sentence: "The job is waiting until another run of its destination has built its pieces.".to_owned(),
         ended_by: EndedBy::Waybill,

@@ -85,8 +85,10 @@ pub enum WaitReason {
         left: Duration,
         is_of_endpoint: bool,
     },
+    /// `is_reduced` says that the limit comes from the server's replies, and not from the destination's rules.
     Sessions {
         most: u32,
+        is_reduced: bool,
     },
     BrokerAway,
 }
@@ -243,9 +245,15 @@ impl WaitReason {
             Self::Rate { rate: Rate { jobs, seconds }, is_of_endpoint: true, .. } => {
                 format!("The server of {name} accepts at most {jobs} jobs in {seconds} seconds (`endpoint_rate`).")
             }
-            Self::Sessions { most } => {
-                format!("All sessions with the server of {name} are in use. The limit is {most}.")
-            }
+            Self::Sessions { most, is_reduced: false } => format!(
+                "All sessions with the server of {name} are in use. The limit is {most} (`sessions` or \
+                 `endpoint_sessions`)."
+            ),
+            Self::Sessions { is_reduced: true, .. } => format!(
+                "The server of {name} has refused a further session or asked Waybill to wait, so it gets one job at a \
+                 time for now. To end that sooner, set `sessions` and `rate` to what the server allows, and run \
+                 `waybill partner resume {name}`."
+            ),
             Self::BrokerAway => {
                 "The job is waiting for the broker, which no host can reach; see `waybill doctor`.".to_owned()
             }

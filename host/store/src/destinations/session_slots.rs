@@ -129,8 +129,8 @@ pub async fn detect_session_limit(pool: &Pool, login: &RefusedLogin<'_>) -> Resu
             None if asked.elapsed() < OTHERS_WITHIN => tokio::time::sleep(ASK_AGAIN).await,
             None | Some(false) => return Ok(false),
             Some(true) => {
-                tracing::warn!(destination = %login.destination, "the server refused a second session, so Waybill will use one at a time for a day (set \
-                     `endpoint_sessions` in the destination's rules)");
+                tracing::warn!(destination = %login.destination, "the server refused a further session, so Waybill will use one at a time for a day; set \
+                     `endpoint_sessions` to what it allows, and run `waybill partner resume`");
                 return Ok(true);
             }
         }

@@ -1,7 +1,7 @@
 //! With `sessions`, a warehouse gets the files of several orders at once.
 
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
-use waybill_tests::{SftpPartner, wait};
+use waybill_tests::{Process, SftpPartner, wait};
 
 use super::pieces::{arrivals, warehouse};
 use super::{DESTINATIONS, lines, sql};
@@ -12,6 +12,19 @@ async fn parallel_warehouse(sessions: u8) -> anyhow::Result<SftpPartner> {
     sql(&acme, "INSERT INTO source.payments VALUES (4), (5)");
     acme.edit(DESTINATIONS, "[destination.rules]", &format!("[destination.rules]\nsessions = {sessions}"));
     Ok(acme)
+}
+
+/// Takes a lock that makes the query wait, until `release_lock`.
+async fn hold_lock(acme: &SftpPartner, statement: &str) -> anyhow::Result<Process> {
+    let holder = acme.start(&format!(
+        "exec psql $DB -c 'BEGIN; {statement}' -c \"SELECT 'is' || ' locked'\" -c 'SELECT pg_sleep(600)'"
+    ))?;
+    holder.logs("is locked").await.map(|_| holder)
+}
+
+fn release_lock(acme: &SftpPartner) {
+    let holder = "pg_stat_activity WHERE wait_event = 'PgSleep' AND datname = current_database()";
+    sql(acme, &format!("SELECT pg_cancel_backend(pid) FROM {holder}"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -46,10 +59,7 @@ async fn a_crash_leaves_as_many_outcomes_unknown_as_there_are_sessions_and_no_or
 async fn two_runs_build_one_after_the_other_so_that_no_order_is_split() -> anyhow::Result<()> {
     let acme = parallel_warehouse(4).await?;
     let _host = acme.host().await?;
-    let lock = acme.start(
-        "exec psql $DB -c 'BEGIN; LOCK source.payments' -c \"SELECT 'is' || ' locked'\" -c 'SELECT pg_sleep(600)'",
-    )?;
-    lock.logs("is locked").await?;
+    let _lock = hold_lock(&acme, "LOCK source.payments").await?;
     acme.create("mon");
     acme.becomes("mon", "Running").await?;
     acme.create("tue");
@@ -58,12 +68,35 @@ async fn two_runs_build_one_after_the_other_so_that_no_order_is_split() -> anyho
     wait::until("a refused claim", async || Ok((acme.count("wakeups WHERE deliveries > 1") > 0).then_some(()))).await?;
     assert_eq!(acme.count("export_jobs WHERE status = 'Running'"), 1);
 
-    sql(
-        &acme,
-        "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND datname = current_database()",
-    );
+    release_lock(&acme);
     acme.becomes("mon", "Completed").await?;
     acme.becomes("tue", "Rejected").await?;
     assert_eq!((arrivals(&acme, [1, 2, 3, 4, 5]), lines(&acme, "order-2").len()), ([1; 5], 2));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_order_that_becomes_due_in_the_middle_of_a_build_is_sent_whole() -> anyhow::Result<()> {
+    // The ledger is offered 32,768 rows at a time, and the query waits for a lock after the first such chunk.
+    const LINES: usize = 45_000;
+    let acme = warehouse().await?;
+    let query = format!(
+        "SELECT 1 AS id, amount FROM (SELECT generate_series(1, {LINES}) AS amount) AS lines \
+         WHERE CASE WHEN amount = 44000 THEN pg_advisory_xact_lock_shared(7) IS NOT NULL ELSE true END"
+    );
+    acme.edit(DESTINATIONS, "SELECT id, amount FROM source.payments ORDER BY id, amount", &query);
+    let _host = acme.host().await?;
+    acme.server.once(When::Before, Action::Write, Fault::Cut);
+    acme.run("waybill job create --destination acme --wait --timeout 2min --key mon").says(4, &["1 failed"]);
+
+    let _lock = hold_lock(&acme, "SELECT pg_advisory_xact_lock(7)").await?;
+    acme.create("tue");
+    let has_begun = || acme.count("row_batches WHERE built_at IS NULL AND rows_read > 0") > 0;
+    wait::until("the first chunk", async || Ok(has_begun().then_some(()))).await?;
+    acme.ok("waybill job give-up mon --rows owed --reason corrected");
+    release_lock(&acme);
+    acme.becomes("tue", "Completed").await?;
+    assert_eq!((arrivals(&acme, [1]), lines(&acme, "order-1").len()), ([1], LINES));
+    acme.run("waybill row owed acme").omits(&["no longer returned"]);
     Ok(())
 }

@@ -5526,6 +5526,21 @@ COMMENT ON FUNCTION add_owed_rows IS
     'row_debts.why. `surplus` means that the batch left the rows for a later file, so a decision about its own file '
     'does not cover them.';
 
+CREATE OR REPLACE FUNCTION note_rows_made_due(of_ledger integer) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+BEGIN
+    -- The index on this expression finds the unfinished batches.
+    UPDATE row_batches
+    SET may_lack_due_rows = true
+    WHERE record_id = of_ledger
+      AND coalesce(built_at, 'infinity') = 'infinity'
+      AND is_open
+      AND may_lack_due_rows IS NULL;
+END $$;
+REVOKE ALL ON FUNCTION note_rows_made_due FROM PUBLIC;
+COMMENT ON FUNCTION note_rows_made_due IS
+    'Tells the running builds of a ledger that rows have become due, which they may already have passed over. Such a '
+    'build marks no row as missing from its query (finish_rows), and creates no pieces (plan_pieces).';
+
 CREATE OR REPLACE FUNCTION owe_again(batch row_batches, keys uuid[], digests bigint[]) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
@@ -5538,6 +5553,7 @@ BEGIN
     WHERE key = ANY (keys);
     UPDATE row_batches SET has_debts = true WHERE id = batch.id AND FOUND;
     PERFORM add_owed_rows(batch, keys, digests, CASE WHEN batch.holds_returned THEN 'held' ELSE 'due' END);
+    PERFORM note_rows_made_due(batch.record_id);
 END $$;
 REVOKE ALL ON FUNCTION owe_again FROM PUBLIC;
 COMMENT ON FUNCTION owe_again IS
@@ -8830,6 +8846,9 @@ DECLARE
 BEGIN
     IF obstacle IS NOT NULL THEN
         RETURN obstacle;
+    -- The build may have taken only the later lines of an order that became due meanwhile.
+    ELSIF EXISTS (SELECT FROM row_batches WHERE job_id = of_job AND attempt_id = attempt AND may_lack_due_rows) THEN
+        RETURN 'RowsMovedOn';
     ELSIF EXISTS (
         SELECT FROM unnest(keys) AS key
         -- Unlike EXISTS, a scalar subquery cannot become a join, so each key is looked up in the index.
@@ -8867,7 +8886,8 @@ END $$;
 REVOKE ALL ON FUNCTION plan_pieces FROM PUBLIC;
 COMMENT ON FUNCTION plan_pieces IS
     'Records that a build has produced pieces with these delivery keys, before any of them is created. Returns Done, '
-    'KeyTaken if one of the keys exists, or the result of obstacle_to_pieces.';
+    'KeyTaken if one of the keys exists, RowsMovedOn if rows became due during the build, or the result of '
+    'obstacle_to_pieces.';
 GRANT EXECUTE ON FUNCTION plan_pieces TO waybill_worker;
 
 CREATE OR REPLACE FUNCTION divide_batch(run_batch bigint, piece_batches bigint[], starts integer[], until integer) RETURNS void
@@ -10614,6 +10634,9 @@ BEGIN
             SELECT to_jsonb(one) FROM exhausted_rates(job.destination_id) AS one ORDER BY has_room_at DESC LIMIT 1
         ),
         'sessions', exhausted_sessions(job.destination_id, NULL),
+        'sessions_are_reduced', EXISTS (
+            SELECT FROM destinations WHERE id = job.destination_id AND one_session_until > statement_timestamp()
+        ),
         'waits_for_build', waits_for_build(job),
         -- A scheduled job must be built with the queries for which it was created. If the active version has others,
         -- this says whether a running host still has the job's own. Otherwise it is null.
@@ -13958,6 +13981,7 @@ BEGIN
             PERFORM write_off(batch.record_id, keys, person, stated_reason);
         ELSE
             UPDATE row_debts SET why = CASE decision WHEN 'held' THEN 'held' ELSE 'due' END WHERE key = ANY (keys);
+            PERFORM note_rows_made_due(batch.record_id) WHERE decision = 'owed';
         END IF;
         RETURN cardinality(keys);
     END LOOP;
@@ -13971,17 +13995,24 @@ COMMENT ON FUNCTION decide_rows_of IS
 GRANT EXECUTE ON FUNCTION decide_rows_of TO waybill_api;
 
 CREATE OR REPLACE FUNCTION make_due(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+DECLARE
+    origin bigint;
 BEGIN
     PERFORM extend_lookback_for(keys);
     -- `seen_by` is the latest batch whose query returned the row. Advancing it keeps a build that is already running
     -- from marking the row as missing.
-    UPDATE row_debts SET why = 'due', is_missing = false, seen_by = (SELECT max(id) FROM row_batches)
-    WHERE key = ANY (keys) AND why IN ('late', 'unsure', 'held');
+    WITH made_due AS (
+        UPDATE row_debts SET why = 'due', is_missing = false, seen_by = (SELECT max(id) FROM row_batches)
+        WHERE key = ANY (keys) AND why IN ('late', 'unsure', 'held')
+        RETURNING batch_id
+    )
+    SELECT min(batch_id) INTO origin FROM made_due;
+    PERFORM note_rows_made_due(record_id) FROM row_batches WHERE id = origin;
 END $$;
 REVOKE ALL ON FUNCTION make_due FROM PUBLIC;
 COMMENT ON FUNCTION make_due IS
-    'Makes these rows due for the next file if they are late, unsure or on hold. For late and unsure rows, the query '
-    'of that file reads as far back as the balance that found them.';
+    'Makes these rows of one ledger due for the next file if they are late, unsure or on hold. For late and unsure '
+    'rows, the query of that file reads as far back as the balance that found them.';
 
 CREATE OR REPLACE FUNCTION withdraw_missing_rows(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -17073,6 +17104,8 @@ BEGIN
         UPDATE row_batches SET rows_gone = greatest(0, rows_taken - rows_seen)
         WHERE id = ANY (unsettled_batches_covered_by(this_batch));
         PERFORM withdraw_unseen_rows(this_batch);
+    END IF;
+    IF this_batch.is_whole AND this_batch.may_lack_due_rows IS NULL THEN
         -- The batch has read its whole query, so an owed row that it was not offered is missing from the source.
         -- `seen_by` is the id of the latest batch that was offered the row, and `carried_by` that of a batch whose file
         -- has it now. Late and unsure rows are exempt, because a build does not read that far back. The limit keeps
