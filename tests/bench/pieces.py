@@ -71,8 +71,6 @@ def in_parallel(rig: Rig, plan: Plan, jobs: int, name: str, port: int) -> tuple[
 
     with rig.host() as host:
         got = plan.turns(turn)
-    for kind in ("plain", "pieces"):
-        rig.remove(f"{name}-{kind}")
     return got["pieces"], got["plain"]
 
 
