@@ -57,7 +57,7 @@ EXEMPT = {
     "It lists the rows of a wholly refused file once.": "record_differences",
     "They are about jobs and batches, and not their rows.": """abandon_skip claim_balance guard_partly_accepted
         note_dropped_rows note_earlier_files note_latest_creation has_new_ledger rewind_watermark
-        is_numbered_differently""",
+        is_numbered_differently admit_build""",
 }
 
 Steps = dict[str, Work]
