@@ -112,7 +112,9 @@ impl Pieces {
             "export_jobs AS one WHERE EXISTS (SELECT FROM export_jobs WHERE piece_of = one.piece_of AND id <> one.id \
              AND delivery_authorized_at BETWEEN one.delivery_authorized_at AND one.publish_intended_at)",
         );
-        println!("{} runs, {} orders, {overlapping} pieces uploaded beside another", self.runs.get(), files.len());
+        let retried = world.acme.count("export_jobs WHERE piece_of IS NOT NULL AND replaces_job_id IS NOT NULL");
+        let (runs, orders) = (self.runs.get(), files.len());
+        println!("{runs} runs, {orders} orders, {overlapping} pieces uploaded beside another, {retried} retried");
         anyhow::ensure!(files.len() > 10 && overlapping > 0, "too few pieces were sent in parallel to judge");
         Ok(())
     }
@@ -137,8 +139,10 @@ async fn attend(world: &World, retries: bool) -> anyhow::Result<Vec<Value>> {
             let body = decision("outcome", world.acme.path("inbox").join(text(&job["file"])).is_file());
             world.api.once(0, &format!("POST jobs/{id}/reconciliations"), &body, None).await;
         }
-        let problems = job["pieces"]["problems"].as_array().into_iter().flatten();
-        for piece in problems.filter(|piece| piece["state"] == "failed").map(|piece| text(&piece["job"])) {
+        for piece in job["pieces"]["problems"].as_array().into_iter().flatten().map(|piece| text(&piece["job"])) {
+            if world.api.get(&format!("jobs/{piece}")).await?["status"] != "Failed" {
+                continue;
+            }
             if retries {
                 let terms = json!({ "reason": "owed", "cannot_upload": "it ended" });
                 world.api.once(0, &format!("POST jobs/{piece}/replacements"), &terms, None).await;
