@@ -1,7 +1,8 @@
 """Starts an FTPS server of one of four makers on loopback, with a configuration as a partner would write it.
 
 Arguments: the port, the product, and any of `implicit`, `tls13` (nothing older) and `refusing` (existing files stay).
-pyftpdlib also takes `no-COMMAND`, which it then refuses, and `closed-EPSV`, with which EPSV names a closed port.
+pyftpdlib also takes `no-COMMAND`, which it then refuses, `closed-EPSV`, with which EPSV names a closed port,
+and `disconnecting`, with which it closes the control connection when a client cuts a download short.
 Pure-FTPd takes `short`, with which it lists only five files.
 It serves the folder `files` to the user `ftp`, with the password in `password` and the certificate and key in `server.pem`.
 """
@@ -108,6 +109,10 @@ def pyftpdlib() -> None:
                 self.respond(f"229 Entering extended passive mode (|||{closed.getsockname()[1]}|).")
             else:
                 super().pre_process_command(line, cmd, arg)
+
+        def on_incomplete_file_sent(self, _: str) -> None:
+            if "disconnecting" in options:
+                self.close()
 
     if "no-MLST" in options:
         del Handler.proto_cmds["MLST"], Handler.proto_cmds["MLSD"]

@@ -56,6 +56,18 @@ async fn a_closed_folder_is_not_taken_for_an_empty_one() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+async fn the_start_of_a_large_file_is_read_even_if_the_server_then_disconnects() -> anyhow::Result<()> {
+    let server = FtpsServer::start("pyftpdlib disconnecting").await?;
+    // The file is larger than the socket buffers, so the server is still sending when the read has enough.
+    std::fs::write(server.path("files/large.csv"), "row\n".repeat(8 << 20))?;
+    let session = open(&server.lines()).await?;
+    assert_eq!(session.read("large.csv", 0, 4).await?, b"row\n");
+    session.create("next.csv", b"rows".to_vec()).await?;
+    assert_eq!(std::fs::read_to_string(server.path("files/next.csv"))?, "rows");
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_login_that_fails_says_what_to_fix() -> anyhow::Result<()> {
     let server = FtpsServer::start("pyftpdlib").await?;
     let lines = server.lines();

@@ -109,18 +109,24 @@ impl Client {
         if !self.connection.tls.is_spent() {
             return Ok(());
         }
+        self.log_in_again("which TLS 1.3 needed").await.map_err(|why| {
+            self.timer.state.fail(why.clone());
+            RemoteError::NotSent { why }
+        })
+    }
+
+    /// Replaces the control connection. The error is a message that includes `occasion`.
+    pub(super) async fn log_in_again(&mut self, occasion: &str) -> Result<(), String> {
         // The old login ends first, because the server may allow only one.
         self.quit().await;
-        let why = match log_in(&self.account, &self.timer.limits).await {
+        match log_in(&self.account, &self.timer.limits).await {
             Ok(new) if new.facts == self.connection.facts => {
                 self.connection = new;
-                return Ok(());
+                Ok(())
             }
-            Ok(_) => "a new login, which TLS 1.3 needed, led to another server or folder".to_owned(),
-            Err(error) => format!("a new login, which TLS 1.3 needed, failed: {error}"),
-        };
-        self.timer.state.fail(why.clone());
-        Err(RemoteError::NotSent { why })
+            Ok(_) => Err(format!("a new login, {occasion}, led to another server or folder")),
+            Err(error) => Err(format!("a new login, {occasion}, failed: {error}")),
+        }
     }
 
     pub(super) async fn quit(&mut self) {

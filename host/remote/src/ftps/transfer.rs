@@ -226,16 +226,22 @@ impl Client {
     /// up to that of a command whose code no transfer has.
     async fn abandon(&mut self, command: &str, data: Data) -> Result<(), RemoteError> {
         drop(data);
-        let (control, limits) = (&mut self.connection.control, &self.timer.limits);
-        self.timer.reply(command, limits.stall, control.reply()).await?;
-        let mut reply = self.timer.reply("PWD", limits.request, control.exchange("PWD", "")).await?;
-        if reply.code != 257 {
-            reply = self.timer.reply("PWD", limits.request, control.reply()).await?;
-        }
-        if reply.code == 257 {
-            return Ok(());
-        }
-        Err(self.timer.state.fail_unknown(format!("the server {ANSWERED} the end of a transfer with {reply}")))
+        let control = &mut self.connection.control;
+        let skipped = async {
+            control.reply().await?;
+            let reply = control.exchange("PWD", "").await?;
+            if reply.code == 257 { Ok(reply) } else { control.reply().await }
+        };
+        let why = match self.timer.run(command, self.timer.limits.stall, skipped).await? {
+            Ok(reply) if reply.code == 257 => return Ok(()),
+            Ok(reply) => format!("the server {ANSWERED} the end of a transfer with {reply}"),
+            // ProFTPD disconnects if the cut comes while it is ending TLS on the data connection.
+            Err(error) => match self.log_in_again(&format!("after the server ended the last one ({error})")).await {
+                Ok(()) => return Ok(()),
+                Err(why) => why,
+            },
+        };
+        Err(self.timer.state.fail_unknown(why))
     }
 
     /// Ends the session because a data connection failed. The server's reply often has the cause.

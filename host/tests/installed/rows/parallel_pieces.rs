@@ -19,7 +19,7 @@ async fn hold_lock(acme: &SftpPartner, statement: &str) -> anyhow::Result<Proces
     let holder = acme.start(&format!(
         "exec psql $DB -c 'BEGIN; {statement}' -c \"SELECT 'is' || ' locked'\" -c 'SELECT pg_sleep(600)'"
     ))?;
-    holder.logs("is locked").await.map(|_| holder)
+    holder.logs("is locked").await.map(|()| holder)
 }
 
 fn release_lock(acme: &SftpPartner) {
