@@ -52,45 +52,49 @@ def database_bytes(rig: Rig) -> int:
     return int(rig.sql("SELECT pg_database_size(current_database())"))
 
 
-def deliver_plain(rig: Rig, host: Process, name: str, jobs: int) -> float:
-    seconds = rig.deliver(host, name, jobs, first=1, last=ROWS)
-    emptied_inbox(jobs)
-    return seconds
-
-
-def in_parallel(rig: Rig, plan: Plan, jobs: int, name: str, port: int) -> tuple[list[float], list[float]]:
-    """The seconds for so many pieces, and for as many plain jobs."""
-    rig.add(f"{name}-plain", ORDERS, port)
-    add_partner_with_pieces(rig, f"{name}-pieces", port)
-    set_sessions(f"{name}-pieces", SESSIONS)
+def in_parallel(rig: Rig, plan: Plan, jobs: int, name: str) -> dict[str, list[float]]:
+    """The seconds for so many pieces and for as many plain jobs, and the milliseconds of processor time for each."""
     earlier = count(0, jobs)
 
+    def used() -> float:
+        return 1000 * sum(part.cpu_seconds() for part in (host, rig.postgres, rig.sshd)) / jobs
+
     def turn() -> dict[str, float]:
-        plain = deliver_plain(rig, host, f"{name}-plain", jobs)
-        return {"plain": plain, "pieces": deliver_run(rig, host, f"{name}-pieces", jobs, next(earlier))}
+        rig.backlog(host, f"{name}-plain", jobs, first=1, last=ROWS)
+        at_first, plain, with_plain = used(), rig.drain(host, jobs), used()
+        emptied_inbox(jobs)
+        pieces = deliver_run(rig, host, f"{name}-pieces", jobs, next(earlier))
+        return {"plain": plain, "pieces": pieces, "ms a job": with_plain - at_first, "ms a piece": used() - with_plain}
 
     with rig.host() as host:
-        got = plan.turns(turn)
-    return got["pieces"], got["plain"]
+        return plan.turns(turn)
 
 
 def one_run(rig: Rig, plan: Plan) -> Figures:
     jobs = plan.size(600, 200)
-    work, against = f"{jobs} pieces of {ROWS} rows with amounts, `sessions = {SESSIONS}`", f"{jobs} plain jobs"
-    yield Row(work, against, "s", *in_parallel(rig, plan, jobs, "near", rig.ssh_port))
-    with distant(rig.ssh_port, 0.02) as far:
-        yield Row("those pieces, 20 ms away", "those jobs", "s", *in_parallel(rig, plan, jobs, "far", far))
-
-    # Each turn has a destination of its own, so that its statement has one run.
+    # Each turn of the last part has a destination of its own, so that its statement has one run. They are all added
+    # first, because Waybill asks whether a new destination replaces one that has sent rows to the same folder.
     names = [f"orders{turn}" for turn in range(plan.turn_count)]
     for name in names:
         add_partner_with_pieces(rig, name, rig.ssh_port)
     rig.add("single", ORDERS, rig.ssh_port)
     set_sessions("single", 1)
 
+    with distant(rig.ssh_port, 0.02) as distant_port:
+        for name, port in {"near": rig.ssh_port, "far": distant_port}.items():
+            rig.add(f"{name}-plain", ORDERS, port)
+            add_partner_with_pieces(rig, f"{name}-pieces", port)
+            set_sessions(f"{name}-pieces", SESSIONS)
+        near, far = in_parallel(rig, plan, jobs, "near"), in_parallel(rig, plan, jobs, "far")
+    work, against = f"{jobs} pieces of {ROWS} rows with amounts, `sessions = {SESSIONS}`", f"{jobs} plain jobs"
+    yield Row(work, against, "s", near["pieces"], near["plain"])
+    yield Row("the processor time for one of those pieces", "one job", "ms", near["ms a piece"], near["ms a job"])
+    yield Row("those pieces, 20 ms away", "those jobs", "s", far["pieces"], far["plain"])
+
     def turn() -> dict[str, float]:
         name, at_first = names.pop(), database_bytes(rig)
-        single = deliver_plain(rig, host, "single", jobs)
+        single = rig.deliver(host, "single", jobs, first=1, last=ROWS)
+        emptied_inbox(jobs)
         with_plain = database_bytes(rig)
         return {
             "single": single,
