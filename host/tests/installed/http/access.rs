@@ -64,10 +64,11 @@ async fn api_02_every_route_against_every_role_and_another_tenant() -> anyhow::R
                 let body = if needs.ends_with('*') { json!({}) } else { valid_body(operation, job, destination) };
                 client.send(&method.to_uppercase(), &path, &body.to_string(), &[&new_key(), "If-Match: \"1-Failed\""])
             };
-            // A fast machine exceeds the limit on requests without a token, which applies only once authentication has failed.
-            let anonymous = ask(&nobody, &job, &destination, "");
-            let is_limited = anonymous.status == 429 && anonymous.text.contains("without a valid token");
-            assert!(anonymous.status == 401 || is_limited, "{name}: {}", anonymous.text);
+            // A fast machine exceeds the limit on requests without a token, and has to wait for it.
+            let anonymous = waybill_tests::wait::until("room for a request without a token", async || {
+                Ok(Some(ask(&nobody, &job, &destination, "").status).filter(|status| *status != 429))
+            });
+            assert_eq!(anonymous.await?, 401, "{name}");
             for (role, everywhere, client) in &clients {
                 let as_approver = *role == "approver" && (*needs == "downloader" || name == "job.approve");
                 let allowed =
