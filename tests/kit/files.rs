@@ -9,6 +9,11 @@ pub fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
+/// A shell command that prints the dump of a database that this released version has used.
+pub fn released_dump(version: &str) -> String {
+    format!("/bin/gzip -dc '{}/tests/released/waybill-{version}.sql.gz'", repository().display())
+}
+
 /// Whether `WAYBILL_BLESS` is set, which asks tests to write the generated files that they otherwise compare.
 #[expect(clippy::disallowed_methods, reason = "a switch of the tests; the host never reads it")]
 pub fn blessing() -> bool {

@@ -30,7 +30,7 @@ pub mod wait;
 pub use api_host::ApiHost;
 pub use bundle_directory::BundleDirectory;
 pub use database::Database;
-pub use files::{is_current, repository};
+pub use files::{is_current, released_dump, repository};
 pub use in_process_host::{InProcessHost, Plan};
 pub use installation::Installation;
 pub use operations::Operation;

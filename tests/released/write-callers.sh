@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# At a release: writes the outside callers of this checkout's two libraries, into tests/released/callers.
+# At a release: writes the outside callers of this checkout's two libraries into tests/released/callers, and lists its API's schemas.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -17,3 +17,11 @@ cargo doc --lib --no-deps -p waybill-guest --all-features
 for library in waybill waybill_guest; do
     python3 tests/released/write_caller.py target/doc "$library" >"tests/released/callers/$library-$1.rs"
 done
+# Generated clients name their types after the schemas of the OpenAPI document.
+python3 - >tests/released/openapi-schemas.txt <<'PYTHON'
+import json
+
+with open("docs/openapi.json") as document:
+    for name, schema in sorted(json.load(document)["components"]["schemas"].items()):
+        print(name, *sorted(schema.get("properties", [])))
+PYTHON

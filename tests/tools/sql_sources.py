@@ -20,7 +20,7 @@ from pathlib import Path
 REPOSITORY = Path(__file__).resolve().parents[2]
 MIGRATIONS = REPOSITORY / "migrations"
 # The last migration of the latest release. Migrations up to this one never change.
-RELEASED_SCHEMA = 112
+RELEASED_SCHEMA = 121
 # Whether hosts of the latest release may keep running on the new schema.
 IS_ROLLING_UPGRADE = False
 # A generated migration is recognized by this line.

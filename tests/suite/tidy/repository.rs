@@ -188,8 +188,9 @@ fn nothing_that_was_built_or_packed_is_tracked() -> anyhow::Result<()> {
     for name in names.split('\0').filter(|name| !name.is_empty()) {
         // One that is deleted and not committed yet is not there.
         let Ok(bytes) = std::fs::read(sources::repository().join(name)) else { continue };
-        // `make screenshots` makes the pictures.
-        if is_no_text(&bytes) && !name.starts_with("docs/pictures/") {
+        // `make screenshots` makes the pictures, and the dumps of released databases never change.
+        let is_dump = name.starts_with("tests/released/") && name.ends_with(".sql.gz");
+        if is_no_text(&bytes) && !name.starts_with("docs/pictures/") && !is_dump {
             wrong.push(name);
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use waybill_tests::{Database, Installation, repository};
+use waybill_tests::{Database, Installation, released_dump, repository};
 
 #[tokio::test]
 async fn the_database_of_0_1_0_is_migrated_with_every_row_and_every_job_is_explained() -> anyhow::Result<()> {
@@ -83,13 +83,29 @@ async fn the_database_of_0_5_0_is_migrated_with_every_row_and_every_job_is_expla
 }
 
 #[tokio::test]
+async fn the_database_of_0_6_0_is_migrated_with_every_row_and_every_job_is_explained() -> anyhow::Result<()> {
+    let database = Database::empty("UTF8").await?;
+    let installation = migrated(&database, "0.6.0", "applied 0122")?;
+    let states = explain_every_job(&installation, 51);
+    assert!(states.contains("Completed") && states.contains("Queued"), "{states:?}");
+    for bundle in ["bills", "dues", "halves", "orders", "pay", "prices"] {
+        installation
+            .ok(&format!("waybill plugin inspect {}/tests/released/bundles-0.6.0/{bundle}", repository().display()));
+    }
+    installation.run("waybill row find E7").says(0, &["refused it", "for resending"]);
+    installation.run("waybill status").says(4, &["dues", "halves"]);
+    installation.ok("waybill answer list; waybill schedule list; waybill audit; waybill database show");
+    Ok(())
+}
+
+#[tokio::test]
 async fn an_upgrade_names_the_administrators_view_that_stops_it_and_continues_once_that_is_dropped()
 -> anyhow::Result<()> {
     let database = Database::empty("UTF8").await?;
     let installation = Installation::on(&database)?;
-    let dump = repository().join("tests/released/waybill-0.5.0.sql").display().to_string();
+    let dump = released_dump("0.5.0");
     installation.ok(&format!(
-        "psql -q -v ON_ERROR_STOP=1 $DB <{dump}
+        "{dump} | psql -q -v ON_ERROR_STOP=1 $DB
          psql $DB -c 'CREATE SCHEMA dba; CREATE VIEW dba.paused AS SELECT installation_is_held()'"
     ));
     let migrate = "waybill migrate --admin-url $DB";
@@ -100,12 +116,12 @@ async fn an_upgrade_names_the_administrators_view_that_stops_it_and_continues_on
 
 #[tokio::test]
 async fn an_upgrade_opens_problems_for_the_failures_of_the_last_week_but_not_for_older_ones() -> anyhow::Result<()> {
-    let dump = repository().join("tests/released/waybill-0.2.0.sql").display().to_string();
+    let dump = released_dump("0.2.0");
     for (days_ago, expected) in [(6, &["failed", "rejected", "unknown"][..]), (9, &["unknown"])] {
         let database = Database::empty("UTF8").await?;
         let installation = Installation::on(&database)?;
         installation.ok(&format!(
-            "sed \"s/2026-12-26 /$(/usr/bin/date -u +%F -d '{days_ago} days ago') /g\" {dump} | psql -q -v ON_ERROR_STOP=1 $DB
+            "{dump} | sed \"s/2026-12-26 /$(/usr/bin/date -u +%F -d '{days_ago} days ago') /g\" | psql -q -v ON_ERROR_STOP=1 $DB
              waybill migrate --admin-url $DB"
         ));
         let status = installation.run("waybill status --json").json();
@@ -118,13 +134,13 @@ async fn an_upgrade_opens_problems_for_the_failures_of_the_last_week_but_not_for
 
 #[tokio::test]
 async fn prb_02_an_upgrade_lists_a_file_that_was_settled_as_delivered_despite_a_recent_refusal() -> anyhow::Result<()> {
-    let dump = repository().join("tests/released/waybill-0.4.0.sql").display().to_string();
+    let dump = released_dump("0.4.0");
     for (days_ago, is_listed) in [(29, true), (31, false)] {
         let database = Database::empty("UTF8").await?;
         let installation = Installation::on(&database)?;
         // This version's commands always open a problem for a refusal, so the test creates that state with SQL.
         installation.ok(&format!(
-            "psql -q -v ON_ERROR_STOP=1 $DB -f {dump} -c \"DELETE FROM public.problems WHERE delivery_key = 'payments';
+            "{dump} | psql -q -v ON_ERROR_STOP=1 $DB -f - -c \"DELETE FROM public.problems WHERE delivery_key = 'payments';
                  UPDATE public.job_answers SET result = 'refused', raised_at = now() - interval '{days_ago} days'\"
              waybill migrate --admin-url $DB"
         ));
@@ -143,7 +159,7 @@ fn the_version_output_names_the_schema_and_is_not_that_of_an_earlier_release() -
         Installation::new()?.ok("waybill --version").stdout,
         format!("waybill {version} (schema {})\n", &last[..4])
     );
-    let dump = repository().join(format!("tests/released/waybill-{version}.sql"));
+    let dump = repository().join(format!("tests/released/waybill-{version}.sql.gz"));
     assert!(!dump.exists(), "{version} was released; raise the version in Cargo.toml");
     Ok(())
 }
@@ -151,11 +167,11 @@ fn the_version_output_names_the_schema_and_is_not_that_of_an_earlier_release() -
 /// Loads the dump of a release, migrates it, and checks that every row is still there with the values that it had.
 fn migrated(database: &Database, version: &str, first_migration: &str) -> anyhow::Result<Installation> {
     let installation = Installation::on(database)?;
-    let dump = repository().join(format!("tests/released/waybill-{version}.sql"));
-    installation.ok(&format!("psql -q -v ON_ERROR_STOP=1 $DB -f {}", dump.display()));
+    let dump = released_dump(version);
+    installation.ok(&format!("{dump} | psql -q -v ON_ERROR_STOP=1 $DB"));
     installation.run("waybill migrate --admin-url $DB").says(0, &[first_migration]);
 
-    let dump = std::fs::read_to_string(dump)?;
+    let dump = installation.ok(&dump).stdout;
     let mut compared = 0;
     for table in dump.split("\nCOPY ").skip(1) {
         let (columns, rows) = table.split_once(" FROM stdin;\n").unwrap();
@@ -171,7 +187,7 @@ fn migrated(database: &Database, version: &str, first_migration: &str) -> anyhow
 
 /// Returns the states that the jobs are in.
 fn explain_every_job(installation: &Installation, expected: usize) -> BTreeSet<String> {
-    let jobs = installation.ok("waybill job list --json").json();
+    let jobs = installation.ok("waybill job list --limit 100 --json").json();
     assert_eq!(jobs.as_array().unwrap().len(), expected);
     let state = |job: &serde_json::Value| {
         let story = installation.ok(&format!("waybill job explain {} --json", job["job"]));

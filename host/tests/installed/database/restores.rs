@@ -1,7 +1,7 @@
 //! A database that has lost commits in a restore or a failover sends nothing again until a person decides.
 
 use waybill_tests::sftp_partner::{DECIDED, KEEPS};
-use waybill_tests::{Database, Installation, SftpPartner, repository};
+use waybill_tests::{Database, Installation, SftpPartner, released_dump};
 
 use super::recoveries::hold_name_check;
 
@@ -144,7 +144,7 @@ async fn a_missing_older_or_newer_schema_is_reported_at_once() -> anyhow::Result
         }
     };
     refused(&["no Waybill schema", "waybill migrate"]);
-    installation.ok(&format!("psql -q $DB -f {}", repository().join("tests/released/waybill-0.1.0.sql").display()));
+    installation.ok(&format!("{} | psql -q $DB", released_dump("0.1.0")));
     refused(&["schema 0021", "waybill migrate"]);
     // This is the row that the `migrate` of a later release would add.
     installation.ok(r#"waybill migrate --admin-url $DB; psql $DB -c "INSERT INTO _sqlx_migrations VALUES (9999, 'later', now(), true, '', 0)""#);

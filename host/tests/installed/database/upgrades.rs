@@ -56,8 +56,7 @@ async fn a_host_keeps_running_after_a_compatible_migration_and_stops_after_an_in
 async fn a_migration_backs_off_and_retries_while_a_table_is_in_use() -> anyhow::Result<()> {
     let database = Database::empty("UTF8").await?;
     let installation = Installation::on(&database)?;
-    let dump = waybill_tests::repository().join("tests/released/waybill-0.1.0.sql");
-    installation.ok(&format!("psql -q $DB -f {}", dump.display()));
+    installation.ok(&format!("{} | psql -q $DB", waybill_tests::released_dump("0.1.0")));
     let pool = database.admin().await?;
     let mut reading = pool.begin().await?;
     sqlx::query("LOCK TABLE export_jobs IN ACCESS SHARE MODE").execute(&mut *reading).await?;

@@ -2,7 +2,7 @@
 
 use waybill_tests::installation::ROWS;
 use waybill_tests::sftp_partner::{ANSWERS, KEEPS};
-use waybill_tests::{Database, Installation, SftpPartner, repository, wait};
+use waybill_tests::{Database, Installation, SftpPartner, released_dump, wait};
 
 const GREEN: &str = "Nothing needs attention";
 const SNOOZE_FSYNC: &str = "waybill doctor snooze database_settings --for 1d --reason tests";
@@ -49,10 +49,10 @@ async fn a_job_that_comes_after_a_snooze_is_reported() -> anyhow::Result<()> {
 async fn a_snooze_of_0_5_0_still_holds_after_the_upgrade() -> anyhow::Result<()> {
     let database = Database::empty("UTF8").await?;
     let installation = Installation::on(&database)?;
-    let dump = repository().join("tests/released/waybill-0.5.0.sql").display().to_string();
+    let dump = released_dump("0.5.0");
     // The dump's snooze must not run out while this test exists.
     installation.ok(&format!(
-        "sed '/^query_fails\\t/s/2028-/2128-/' {dump} | psql -q -v ON_ERROR_STOP=1 $DB; waybill migrate --admin-url $DB"
+        "{dump} | sed '/^query_fails\\t/s/2028-/2128-/' | psql -q -v ON_ERROR_STOP=1 $DB; waybill migrate --admin-url $DB"
     ));
     installation.ok("mkdir partners");
     let _host = installation.serve(&[]).await?;
