@@ -136,7 +136,7 @@ plugins: ## Builds the plugins into target/plugins.
 	@tests/setup.sh packages
 	@tests/setup.sh plugins
 
-prepare: ## Rewrites the unreleased migration from sql/, checks all SQL, and regenerates .sqlx, schema.sql and tests/messages.
+prepare: ## Checks all SQL, and regenerates .sqlx, schema.sql and tests/messages.
 	@tests/prepare.sh
 
 clippy:
@@ -150,12 +150,11 @@ lint: clippy ## Formatting, lints and type checks of all languages; nothing is c
 	@cargo fmt --all --check
 	@rustfmt --check --edition 2024 plugins/examples/*/*/src/lib.rs host/src/cli/plugin/template/rust/*.rs.txt host/postgres/no-roots/src/lib.rs
 	@shellcheck .ci/run .ci/cache .cargo/*.sh tests/*.sh tests/bench/*.sh tests/released/*.sh plugins/*.sh host/console/vendor/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
-	@python3 tests/tools/sql_sources.py check
 	@promtool check rules deploy/alerts.yml
 	@promtool test rules tests/alerts.yml
 	@target/tools/python/bin/ruff check --quiet --no-cache deploy tests/bench tests/simulation tests/tools tests/servers tests/released tests/examples plugins/python/*.py plugins/examples/{workbook,workbook-answers,http-signatures} host/src/cli/plugin/build/python host/tests/installed/plugin_commands/mistakes.py
 	@target/tools/python/bin/ruff check --quiet --no-cache --line-length 120 host/src/cli/plugin/template/python plugins/libraries host/tests/installed/plugin_commands/library.py
-	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench tests/released tests/tools/write_schema.py tests/tools/sql_sources.py tests/tools/messages.py tests/tools/kubelet.py tests/tools/chart_references.py
+	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs tests/bench tests/released tests/tools/write_schema.py tests/tools/messages.py tests/tools/kubelet.py tests/tools/chart_references.py
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports plugins/examples/workbook/builder plugins/examples/workbook-answers/*.py plugins/examples/http-signatures/destination
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports host/src/cli/plugin/{build,template}/python plugins/libraries/*.py host/tests/installed/plugin_commands/library.py
 	@target/bench/python/bin/mypy --cache-dir target/bench/mypy --disallow-untyped-defs --ignore-missing-imports tests/tools/clients

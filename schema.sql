@@ -435,6 +435,25 @@ GRANT INSERT (id, name, sha256, tenant_id, roles, created_by, expires_at, grants
 GRANT SELECT ON api_tokens TO waybill_api;
 GRANT UPDATE (revoked_at, last_used_at) ON api_tokens TO waybill_api;
 
+-- Which functions, views and triggers `waybill migrate` last applied. It has one row.
+CREATE TABLE applied_definitions (
+    -- Always true, which prevents a second row.
+    is_only_row boolean DEFAULT true NOT NULL,
+    -- The functions, views and triggers that Waybill created. It never replaces or drops any other.
+    objects text[] NOT NULL,
+    -- The schema of the program that applied them. It is null until a program has done so.
+    schema bigint,
+    -- The SHA-256 of their source. A host of the same schema runs only if it was built from that source.
+    source_digest text,
+    -- The SHA-256 of what the catalog then said about them. If someone changes one by hand, the next `waybill migrate`
+    -- restores it.
+    catalog_digest text,
+    CONSTRAINT ck_applied_definitions_one_row CHECK (is_only_row)
+);
+ALTER TABLE applied_definitions ADD CONSTRAINT applied_definitions_pkey PRIMARY KEY (is_only_row);
+GRANT SELECT ON applied_definitions TO waybill_api, waybill_corrector, waybill_dispatcher, waybill_reader,
+    waybill_reconciler, waybill_recovery, waybill_worker;
+
 -- What people and clients did that no other history tells. Append-only.
 CREATE TABLE audit (
     -- Order of insertion.

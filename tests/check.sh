@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 
 if [ $# -eq 0 ]; then
     mapfile -t changed < <({ git diff --name-only HEAD; git ls-files --others --exclude-standard; } |
-        sed -nE 's,^migrations/.*,store,p; /^host\/tests\//d; s,^host/([a-z]+)/.*,\1,p' | sort -u)
+        sed -nE 's,^migrations/.*,store,p; s,^sql/.*,definitions,p; /^host\/tests\//d; s,^host/([a-z]+)/.*,\1,p' | sort -u)
     set -- "${changed[@]}"
 fi
 if [ $# -eq 0 ]; then

@@ -1,21 +1,14 @@
 #!/usr/bin/env bash
-# `make prepare`: rewrites the unreleased migration that is generated from sql/, checks the functions, and writes schema.sql
-# and .sqlx, the cache from which the build without a database checks every SQL statement. It also writes tests/messages.
-# A run that fails may leave the generated migration missing, until the next one succeeds.
+# `make prepare`: checks the functions of sql/, and writes schema.sql and .sqlx, the cache from which the build without a
+# database checks every SQL statement. It also writes tests/messages.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-python3 tests/tools/sql_sources.py check
 tests/setup.sh gate-packages
 python3 -B tests/tools/messages.py
 new=$(mktemp -d)
 trap 'rm -rf "$new"' EXIT
-cp -a migrations "$new/"
-python3 tests/tools/sql_sources.py discard
 url=$(tests/setup.sh schema)
-python3 tests/tools/sql_sources.py migration "$url"
-# Unchanged migrations get their modification times back. Otherwise Cargo would rebuild most of the host.
-if diff -r migrations "$new/migrations" >/dev/null; then cp -a "$new/migrations/." migrations/; fi
 errors=$(psql -XqAt -v ON_ERROR_STOP=1 -f tests/tools/check_functions.sql "$url")
 [ -z "$errors" ] || { printf 'prepare: these functions of sql/ have errors:\n%s\n' "$errors" >&2; exit 1; }
 "${TEST_POSTGRES:+$TEST_POSTGRES/}pg_dump" --schema-only --no-owner "$url" | python3 tests/tools/write_schema.py >"$new/schema.sql"

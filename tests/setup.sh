@@ -23,7 +23,7 @@
 #   tests/setup.sh services   starts the tests' PostgreSQL, if it does not run
 #   tests/setup.sh stop       stops it
 #   tests/setup.sh clean      stops it and removes its data
-#   tests/setup.sh schema     prints the URL of a database with the schema of migrations/, made anew
+#   tests/setup.sh schema     prints the URL of a database with the schema of migrations/ and sql/, made anew
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -463,6 +463,10 @@ schema() {
         fi
         "${run[@]}" -1 -d waybill_prepare -f "$migration" >&2
     done
+    # The host embeds this same script. A failure of the program must not commit the part that it has printed.
+    local definitions
+    definitions=$(cargo run --quiet -p waybill-definitions </dev/null)
+    "${run[@]}" -1 -d waybill_prepare -f - <<<"$definitions" >&2
     printf 'postgres://waybill_admin@%s:5432/waybill_prepare\n' "$(printf '%s' "$socket" | sed 's/%/%25/g; s/ /%20/g; s,/,%2F,g')"
 }
 

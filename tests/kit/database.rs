@@ -4,7 +4,6 @@
 //! advisory lock. A clone takes about 30 ms, and is dropped with its handle. Clones that a killed run has left behind are
 //! removed by the next run.
 
-use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -235,19 +234,10 @@ async fn template(connection: &mut PgConnection, address: &Address, has_clock: b
             run_script(address, &unfinished, clock::INSTALL.to_owned()).await?;
         }
         waybill_store::migrate(&url).await.context("migrating the template")?;
-        apply_sources(&url)?;
         connection.execute(AssertSqlSafe(format!("ALTER DATABASE {unfinished} RENAME TO {name}"))).await?;
     }
     sqlx::query("SELECT pg_advisory_unlock($1)").bind(TEMPLATE_LOCK).execute(&mut *connection).await?;
     Ok(name)
-}
-
-/// Applies what has changed in `sql/` since the last migration, so that a changed body is tested without compiling anything.
-fn apply_sources(url: &str) -> anyhow::Result<()> {
-    let ran =
-        Command::new("python3").arg(repository().join("tests/tools/sql_sources.py")).args(["apply", url]).output()?;
-    anyhow::ensure!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
-    Ok(())
 }
 
 async fn run_script(address: &Address, database: &str, script: String) -> anyhow::Result<()> {

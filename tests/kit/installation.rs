@@ -83,6 +83,20 @@ impl Installation {
         self.run(script).says(0, &[])
     }
 
+    /// Returns the schema and the grants of the database at this URL, which is given as a word of the shell.
+    pub fn schema(&self, url: &str) -> String {
+        // These lines have a random key.
+        self.ok(&format!(r"schema=$(pg_dump --schema-only {url}); sed -E '/^\\(un)?restrict /d' <<<$schema")).stdout
+    }
+
+    #[track_caller]
+    pub fn has_same_schema(&self, url: &str, as_url: &str) {
+        let (one, other) = (self.schema(url), self.schema(as_url));
+        assert!(one.contains("CREATE FUNCTION"));
+        assert_eq!(one.lines().zip(other.lines()).find(|(one, other)| one != other), None, "{url}");
+        assert_eq!(one.len(), other.len(), "{url}");
+    }
+
     /// Starts a script whose last command begins with `exec`.
     pub fn start(&self, script: &str) -> anyhow::Result<Process> {
         Process::start(&mut self.shell(script), self.path(&format!("{}.log", uuid::Uuid::new_v4())))

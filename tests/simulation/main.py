@@ -34,7 +34,6 @@ def psql(url: str, *arguments: object) -> None:
 
 
 def create_template(server: str) -> None:
-    """It has the functions of sql/ as they are now, so an edit there needs no new build."""
     url = f"{server}/migrated"
     for statement in (
         *(f"ALTER SYSTEM SET {one}" for one in QUICK),
@@ -44,7 +43,6 @@ def create_template(server: str) -> None:
         psql(server, "-c", statement)
     psql(url, "-f", ROOT / "tests/kit/clock.sql")
     run(WAYBILL, "migrate", "--admin-url", url)
-    run(sys.executable, ROOT / "tests/tools/sql_sources.py", "apply", url)
 
 
 def life_of(seed: int, waybill: Installation, stack: ExitStack) -> Life | InterruptedLife | OrdinaryYear:

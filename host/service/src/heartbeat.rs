@@ -74,14 +74,14 @@ impl Heartbeat {
             return Ok(());
         }
         match waybill_store::installation(&self.pool).await {
-            Err(error @ SchemaError::Newer { .. }) => {
+            Err(error @ (SchemaError::Newer { .. } | SchemaError::OtherBuild { .. })) => {
                 tracing::error!(%error, "this host is shutting down");
                 self.stop.cancel();
                 return Ok(());
             }
             Err(SchemaError::Store(error)) => return Err(error),
-            // A missing or older schema means that a restore is under way, which recovery mode handles.
-            Ok(_) | Err(SchemaError::Missing | SchemaError::Older { .. }) => {}
+            // A missing, older or half-migrated schema means that a restore is under way, which recovery mode handles.
+            Ok(_) | Err(SchemaError::Missing | SchemaError::Older { .. } | SchemaError::Unfinished) => {}
         }
         waybill_telemetry::metric::collect();
         crate::memory::release_freed();

@@ -87,6 +87,7 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("answer_rows", &[Api], ""),
     ("_sqlx_migrations", ALL, ""),
     ("migration_compatibility", ALL, ""),
+    ("applied_definitions", ALL, ""),
     ("event_timelines", &[Api], ""),
     ("forgotten_fences", &[Corrector], ""),
     ("hosts", ALL, ""),

@@ -1,11 +1,20 @@
 //! Checks that a database's schema is compatible with this program.
 
+use std::sync::LazyLock;
+
+use sqlx::PgConnection;
 use sqlx::migrate::Migrator;
 
+use crate::database::definitions::SOURCE_DIGEST;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-pub(super) static MIGRATIONS: Migrator = sqlx::migrate!("../../migrations");
+pub(super) static MIGRATIONS: LazyLock<Migrator> = LazyLock::new(|| {
+    let mut migrations = sqlx::migrate!("../../migrations");
+    // Databases of earlier releases have also recorded migrations that only defined functions, which `sql/` replaces.
+    migrations.set_ignore_missing(true);
+    migrations
+});
 
 /// A database with this program's schema, or with a newer schema that is declared compatible with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +41,13 @@ pub enum SchemaError {
          version that migrated it"
     )]
     Newer { found: i64, needed: i64 },
+    #[error("the migration of this database has not finished; wait for it, or run `waybill migrate` again")]
+    Unfinished,
+    #[error(
+        "the database has the functions of another build of schema {schema:04}; use that build, or stop its hosts \
+         and run `waybill migrate` with this one"
+    )]
+    OtherBuild { schema: i64 },
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -48,12 +64,38 @@ pub async fn installation(pool: &Pool) -> Result<Installation, SchemaError> {
     let mut connection = pool.acquire(ACT).await?;
     let installation = read(&mut *connection).await?;
     admit(&mut *connection, installation.schema).await?;
+    check_definitions(&mut *connection).await?;
     Ok(installation)
+}
+
+/// Makes the checks of [`installation`] in an administrator's session.
+pub(crate) async fn check(connection: &mut PgConnection) -> Result<(), SchemaError> {
+    let schema = read(&mut *connection).await?.schema;
+    admit(&mut *connection, schema).await?;
+    check_definitions(connection).await
+}
+
+/// Fails unless the database has this program's functions, views and triggers, or those of a later schema.
+async fn check_definitions(connection: impl sqlx::PgExecutor<'_>) -> Result<(), SchemaError> {
+    let applied = sqlx::query!(
+        r#"-- store::applied_definitions
+           SELECT schema, source_digest FROM applied_definitions"#
+    )
+    .fetch_optional(connection)
+    .await
+    .map_err(|error| StoreError::sort(ACT, error))?;
+    let needed = needed_schema();
+    match applied.and_then(|applied| applied.schema.zip(applied.source_digest)) {
+        Some((schema, _)) if schema > needed => Ok(()),
+        Some((schema, digest)) if schema == needed && digest == *SOURCE_DIGEST => Ok(()),
+        Some((schema, _)) if schema == needed => Err(SchemaError::OtherBuild { schema }),
+        _ => Err(SchemaError::Unfinished),
+    }
 }
 
 /// Fails if the schema is newer than this program's, unless `migration_compatibility` says that this program can work
 /// with each of the later migrations.
-pub(crate) async fn admit(connection: impl sqlx::PgExecutor<'_>, found: i64) -> Result<(), SchemaError> {
+async fn admit(connection: impl sqlx::PgExecutor<'_>, found: i64) -> Result<(), SchemaError> {
     let needed = needed_schema();
     if found <= needed {
         return Ok(());
@@ -70,8 +112,8 @@ pub(crate) async fn admit(connection: impl sqlx::PgExecutor<'_>, found: i64) -> 
     if is_admitted { Ok(()) } else { Err(SchemaError::Newer { found, needed }) }
 }
 
-/// Fails if the schema is missing or too old. The caller must also call [`admit`], which checks that it is not too new.
-pub(crate) async fn read(connection: impl sqlx::PgExecutor<'_>) -> Result<Installation, SchemaError> {
+/// Fails if the schema is missing or too old.
+async fn read(connection: impl sqlx::PgExecutor<'_>) -> Result<Installation, SchemaError> {
     let row = sqlx::query!(
         r#"-- store::installation
            SELECT max(version) AS version, (extract(epoch FROM min(installed_on)) * 1000000)::bigint AS id,

@@ -12,6 +12,7 @@ use sqlx::postgres::{PgConnection, PgDatabaseError};
 use sqlx::{AssertSqlSafe, Connection};
 use waybill_rules::job::status::Role;
 
+use super::definitions;
 use super::error::sqlstate::{DEADLOCK_DETECTED, LOCK_NOT_AVAILABLE};
 use super::installation::{self, MIGRATIONS, needed_schema};
 use super::servers::Servers;
@@ -31,7 +32,7 @@ const BETWEEN_TRIES: Duration = Duration::from_secs(1);
 pub struct Migrated {
     /// Roles that did not exist. They have no password yet.
     pub roles_created: Vec<Role>,
-    /// Migrations that were applied now.
+    /// Migrations that were applied now. New functions, views and triggers count as one more, with the schema's number.
     pub applied: Vec<AppliedMigration>,
     /// How many had been applied before.
     pub already_applied: usize,
@@ -61,7 +62,7 @@ pub enum MigrateError {
     Migration(#[source] Box<dyn Error + Send + Sync>),
 }
 
-/// Creates the roles that are missing and applies the migrations that are missing.
+/// Creates the missing roles, and applies the missing migrations and this program's functions, views and triggers.
 pub async fn migrate(admin_url: &str) -> Result<Migrated, MigrateError> {
     let mut connection = administrator(admin_url).await.map_err(|error| MigrateError::Connect(error.into()))?;
     let answer = migrate_on(&mut connection).await;
@@ -103,47 +104,53 @@ async fn migrate_on(connection: &mut PgConnection) -> Result<Migrated, MigrateEr
     become_owner(connection).await.map_err(|error| MigrateError::HandOver(error.into()))?;
 
     let before = applied(connection).await.map_err(|error| MigrateError::Migration(error.into()))?;
-    match before.last() {
-        // A later release has migrated this database, so nothing is missing.
-        Some(&schema) if schema > needed_schema() => {
-            installation::admit(&mut *connection, schema)
-                .await
-                .map_err(|error| MigrateError::Migration(error.into()))?;
-        }
-        _ => apply(connection).await.map_err(|error| MigrateError::Migration(with_detail(error)))?,
-    }
+    // If a later release has migrated this database, nothing is missing, and its functions must stay.
+    let is_newer = before.last().is_some_and(|schema| *schema > needed_schema());
+    let has_defined =
+        !is_newer && apply(connection).await.map_err(|error| MigrateError::Migration(with_detail(error)))?;
+    installation::check(connection).await.map_err(|error| MigrateError::Migration(error.into()))?;
+
     let applied = MIGRATIONS
         .iter()
         .filter(|migration| !before.contains(&migration.version))
-        .map(|migration| AppliedMigration {
-            version: migration.version,
-            description: migration.description.clone().into_owned(),
-        })
+        .map(|migration| (migration.version, &*migration.description))
+        .chain(has_defined.then_some((needed_schema(), "functions, views and triggers")))
+        .map(|(version, description)| AppliedMigration { version, description: description.to_owned() })
         .collect();
-    Ok(Migrated { roles_created, applied, already_applied: before.len() })
+    Ok(Migrated { roles_created, applied, already_applied: before.len() + usize::from(!has_defined) })
+}
+
+/// Returns PostgreSQL's own error, and the step that it ended.
+fn refusal(error: &sqlx::migrate::MigrateError) -> Option<(String, &PgDatabaseError)> {
+    let (step, error) = match error {
+        sqlx::migrate::MigrateError::ExecuteMigration(error, version) => (format!("migration {version:04}"), error),
+        sqlx::migrate::MigrateError::Execute(error) => ("functions, views and triggers".to_owned(), error),
+        _ => return None,
+    };
+    Some((step, error.as_database_error()?.try_downcast_ref()?))
 }
 
 /// Adds PostgreSQL's detail, which names the objects that are in the way, such as an administrator's own view.
 fn with_detail(error: sqlx::migrate::MigrateError) -> Box<dyn Error + Send + Sync> {
-    if let sqlx::migrate::MigrateError::ExecuteMigration(sqlx::Error::Database(answer), version) = &error
-        && let Some(detail) = answer.try_downcast_ref::<PgDatabaseError>().and_then(PgDatabaseError::detail)
+    if let Some((step, answer)) = refusal(&error)
+        && let Some(detail) = answer.detail()
     {
-        return format!("migration {version:04}: {}: {}", answer.message(), detail.replace('\n', "; ")).into();
+        return format!("{step}: {}: {}", answer.message(), detail.replace('\n', "; ")).into();
     }
     error.into()
 }
 
-/// Applies the missing migrations, each in a transaction of its own.
-async fn apply(connection: &mut PgConnection) -> Result<(), sqlx::migrate::MigrateError> {
+/// Applies the missing migrations and then the definitions, each in a transaction of its own. Returns whether the
+/// database had other definitions.
+async fn apply(connection: &mut PgConnection) -> Result<bool, sqlx::migrate::MigrateError> {
     sqlx::query(GIVE_WAY).execute(&mut *connection).await?;
     for _ in 1..MOST_TRIES {
-        match try_to_apply(connection).await {
-            Err(sqlx::migrate::MigrateError::ExecuteMigration(sqlx::Error::Database(answer), version))
-                if matches!(answer.code().as_deref(), Some(LOCK_NOT_AVAILABLE | DEADLOCK_DETECTED)) =>
-            {
-                tracing::warn!(version, "a table that this migration changes is in use; trying again");
+        let ended = try_to_apply(connection).await;
+        match ended.as_ref().err().and_then(refusal) {
+            Some((step, answer)) if matches!(answer.code(), LOCK_NOT_AVAILABLE | DEADLOCK_DETECTED) => {
+                tracing::warn!(step, "a table that this migration changes is in use; trying again");
             }
-            ended => return ended,
+            _ => return ended,
         }
         // This sends the rollback, which frees the tables that the migration had locked already.
         connection.ping().await?;
@@ -152,12 +159,13 @@ async fn apply(connection: &mut PgConnection) -> Result<(), sqlx::migrate::Migra
     try_to_apply(connection).await
 }
 
-async fn try_to_apply(connection: &mut PgConnection) -> Result<(), sqlx::migrate::MigrateError> {
+async fn try_to_apply(connection: &mut PgConnection) -> Result<bool, sqlx::migrate::MigrateError> {
     if !applied(connection).await?.contains(&99) {
         MIGRATIONS.run_to(98, &mut *connection).await?;
         sqlx::query(include_str!("before_0099.sql")).execute(&mut *connection).await?;
     }
-    MIGRATIONS.run(connection).await
+    MIGRATIONS.run(&mut *connection).await?;
+    Ok(definitions::apply(connection, needed_schema()).await?)
 }
 
 /// True if the role was created now. Another database of the cluster may be migrating at the same moment.

@@ -7,6 +7,7 @@ pub mod clock;
 pub mod connection;
 mod connection_cache;
 mod connector;
+mod definitions;
 pub mod environment;
 pub mod error;
 pub mod found;

@@ -16,8 +16,7 @@ impl OwnerSession {
         let mut session = Self(administrator(admin_url).await.map_err(|error| StoreError::never_sent(ACT, error))?);
         session.execute(PLANNING).await?;
         session.execute("SET ROLE waybill_owner; SET timezone = 'UTC'; BEGIN ISOLATION LEVEL READ COMMITTED").await?;
-        let schema = installation::read(&mut session.0).await?.schema;
-        installation::admit(&mut session.0, schema).await?;
+        installation::check(&mut session.0).await?;
         Ok(session)
     }
 

@@ -7,7 +7,7 @@ use waybill_tests::{Database, Installation, released_dump, repository};
 #[tokio::test]
 async fn the_database_of_0_1_0_is_migrated_with_every_row_and_every_job_is_explained() -> anyhow::Result<()> {
     let database = Database::empty("UTF8").await?;
-    let installation = migrated(&database, "0.1.0", "applied 0022")?;
+    let installation = migrated(&database, "0.1.0", "applied 0022").await?;
     // Eight states, and Failed with each of its five codes.
     assert_eq!(explain_every_job(&installation, 18).len(), 13);
     assert_eq!(installation.ok("waybill database show --json").json()["waiting"]["total"], 3);
@@ -17,7 +17,7 @@ async fn the_database_of_0_1_0_is_migrated_with_every_row_and_every_job_is_expla
 #[tokio::test]
 async fn the_database_of_0_2_0_is_migrated_with_every_row_and_every_job_is_explained() -> anyhow::Result<()> {
     let database = Database::empty("UTF8").await?;
-    let installation = migrated(&database, "0.2.0", "applied 0040")?;
+    let installation = migrated(&database, "0.2.0", "applied 0040").await?;
     let states = explain_every_job(&installation, 19);
     assert!(states.contains("Completed") && states.contains("Queued"), "{states:?}");
     assert_eq!(installation.ok("waybill schedule list --json").json().as_array().unwrap().len(), 1);
@@ -30,7 +30,7 @@ async fn the_database_of_0_2_0_is_migrated_with_every_row_and_every_job_is_expla
 #[tokio::test]
 async fn the_database_of_0_3_0_is_migrated_with_every_row_and_every_job_is_explained() -> anyhow::Result<()> {
     let database = Database::empty("UTF8").await?;
-    let installation = migrated(&database, "0.3.0", "applied 0084")?;
+    let installation = migrated(&database, "0.3.0", "applied 0084").await?;
     let states = explain_every_job(&installation, 27);
     for bundle in ["pay", "prices"] {
         installation.ok(&format!(
@@ -47,7 +47,7 @@ async fn the_database_of_0_3_0_is_migrated_with_every_row_and_every_job_is_expla
 #[tokio::test]
 async fn the_database_of_0_4_0_is_migrated_with_every_row_and_every_job_is_explained() -> anyhow::Result<()> {
     let database = Database::empty("UTF8").await?;
-    let installation = migrated(&database, "0.4.0", "applied 0108")?;
+    let installation = migrated(&database, "0.4.0", "applied 0108").await?;
     let states = explain_every_job(&installation, 33);
     assert!(states.contains("Completed") && states.contains("Queued"), "{states:?}");
     for bundle in ["dues", "orders", "pay", "prices"] {
@@ -66,7 +66,7 @@ async fn the_database_of_0_4_0_is_migrated_with_every_row_and_every_job_is_expla
 #[tokio::test]
 async fn the_database_of_0_5_0_is_migrated_with_every_row_and_every_job_is_explained() -> anyhow::Result<()> {
     let database = Database::empty("UTF8").await?;
-    let installation = migrated(&database, "0.5.0", "applied 0113")?;
+    let installation = migrated(&database, "0.5.0", "applied 0113").await?;
     let states = explain_every_job(&installation, 33);
     assert!(states.contains("Completed") && states.contains("Queued"), "{states:?}");
     for bundle in ["dues", "halves", "orders", "pay", "prices"] {
@@ -85,7 +85,7 @@ async fn the_database_of_0_5_0_is_migrated_with_every_row_and_every_job_is_expla
 #[tokio::test]
 async fn the_database_of_0_6_0_is_migrated_with_every_row_and_every_job_is_explained() -> anyhow::Result<()> {
     let database = Database::empty("UTF8").await?;
-    let installation = migrated(&database, "0.6.0", "applied 0122")?;
+    let installation = migrated(&database, "0.6.0", "applied 0122").await?;
     let states = explain_every_job(&installation, 51);
     assert!(states.contains("Completed") && states.contains("Queued"), "{states:?}");
     for bundle in ["bills", "dues", "halves", "orders", "pay", "prices"] {
@@ -95,22 +95,6 @@ async fn the_database_of_0_6_0_is_migrated_with_every_row_and_every_job_is_expla
     installation.run("waybill row find E7").says(0, &["refused it", "for resending"]);
     installation.run("waybill status").says(4, &["dues", "halves"]);
     installation.ok("waybill answer list; waybill schedule list; waybill audit; waybill database show");
-    Ok(())
-}
-
-#[tokio::test]
-async fn an_upgrade_names_the_administrators_view_that_stops_it_and_continues_once_that_is_dropped()
--> anyhow::Result<()> {
-    let database = Database::empty("UTF8").await?;
-    let installation = Installation::on(&database)?;
-    let dump = released_dump("0.5.0");
-    installation.ok(&format!(
-        "{dump} | psql -q -v ON_ERROR_STOP=1 $DB
-         psql $DB -c 'CREATE SCHEMA dba; CREATE VIEW dba.paused AS SELECT installation_is_held()'"
-    ));
-    let migrate = "waybill migrate --admin-url $DB";
-    installation.run(migrate).says(1, &["view dba.paused depends on", "those before it stay applied"]);
-    installation.ok(&format!("psql $DB -c 'DROP VIEW dba.paused'; {migrate}")).says(0, &["applied"]);
     Ok(())
 }
 
@@ -164,12 +148,15 @@ fn the_version_output_names_the_schema_and_is_not_that_of_an_earlier_release() -
     Ok(())
 }
 
-/// Loads the dump of a release, migrates it, and checks that every row is still there with the values that it had.
-fn migrated(database: &Database, version: &str, first_migration: &str) -> anyhow::Result<Installation> {
+/// Loads the dump of a release and migrates it. Checks that it then has the schema and grants of a new database, and that
+/// every row is still there with the values that it had, which includes the records of its migrations.
+async fn migrated(database: &Database, version: &str, first_migration: &str) -> anyhow::Result<Installation> {
     let installation = Installation::on(database)?;
     let dump = released_dump(version);
     installation.ok(&format!("{dump} | psql -q -v ON_ERROR_STOP=1 $DB"));
     installation.run("waybill migrate --admin-url $DB").says(0, &[first_migration]);
+    let new = Database::fresh().await?;
+    installation.has_same_schema("$DB", &format!("'{}'", new.url()));
 
     let dump = installation.ok(&dump).stdout;
     let mut compared = 0;

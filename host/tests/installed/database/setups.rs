@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use waybill_tests::certificates::Authority;
 use waybill_tests::installation::ROWS;
 use waybill_tests::services::free_port;
-use waybill_tests::{Database, Installation, Process};
+use waybill_tests::{Database, Installation, Process, released_dump};
 
 /// A cluster on loopback that asks for passwords. The role `boss` owns the database `ours`, and the CA certificate is in `ca`.
 struct Cluster {
@@ -147,6 +147,22 @@ async fn a_database_owner_can_set_up_the_roles_and_urls_are_interpreted_as_psql_
     installation
         .run(&bound(&url("localhost", "sslmode=require&user=waybill_reader")))
         .says(4, &["QueryRefused", "no TLS", "CBC"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_database_owner_can_upgrade_each_released_database_to_the_schema_of_a_new_one() -> anyhow::Result<()> {
+    let Cluster { installation, port, .. } = &Box::pin(Cluster::start()).await?;
+    let as_superuser = format!("psql -q -v ON_ERROR_STOP=1 -h $PWD/pg -p {port} -U top");
+    for minor in 1..=6 {
+        let (name, dump) = (format!("released_{minor}"), released_dump(&format!("0.{minor}.0")));
+        let url = format!("${{DB/ours/{name}}}");
+        installation.ok(&format!(
+            "{as_superuser} postgres -c 'CREATE DATABASE {name} OWNER boss' -c 'REVOKE TEMPORARY ON DATABASE {name} FROM PUBLIC'
+             {dump} | {as_superuser} {name}; waybill migrate --admin-url {url}"
+        ));
+        installation.has_same_schema(&url, "$DB");
+    }
     Ok(())
 }
 
