@@ -1,8 +1,7 @@
 -- Identifies who makes a request, and records the request's outcome in the audit.
 --
--- `api_tokens` has API tokens, sessions and single-use sign-in links, each stored only as a SHA-256 digest. The last
--- two functions compare people's names. Where an approval must come from a second person, they keep one person from
--- passing for two by spelling their name differently.
+-- The last two functions compare people's names. Where an approval must come from a second person, they keep one person
+-- from passing for two by spelling their name differently.
 
 CREATE FUNCTION use_token(token_digest bytea)
 RETURNS TABLE (id uuid, name text, grants jsonb, valid boolean, proves_name boolean, provider text)
@@ -33,7 +32,6 @@ COMMENT ON FUNCTION use_token IS
     '`provider` is the OpenID Connect issuer that confirmed a session, if one did.';
 GRANT EXECUTE ON FUNCTION use_token TO waybill_api, waybill_recovery, waybill_worker;
 
--- `issuers` is null for a token from release 0.3.0 or earlier.
 CREATE FUNCTION issuers_of(token api_tokens) RETURNS text[] LANGUAGE sql IMMUTABLE
 RETURN coalesce(token.issuers, ARRAY[token.created_by]);
 COMMENT ON FUNCTION issuers_of IS

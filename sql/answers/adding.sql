@@ -1,16 +1,8 @@
 -- Answers that a person adds by hand (`waybill answer add`). The person either uploads a file for a reader to read, or
--- records a statement of what the partner said. Such an answer counts like a fetched one, and has the person's name in
--- `added_by`.
+-- records a statement of what the partner said. Such an answer counts like a fetched one.
 --
--- An added answer can replace an unreadable one, whose id is then in `stands_for`. The parameter `given` is a partly
--- filled row of `answers` with the person's input.
---
--- `listed_at` is when Waybill first saw an answer, which cannot be about a file that was sent later. An added answer
--- takes the time of the one that it replaces. `outcome` is null until the answer has been read, and then 'read',
--- 'unreadable', or 'other_kind' (the file is not an answer). `needs_person` means that it needs attention.
---
--- A part (`answer_parts`) holds what an answer says about one delivery, and `answer_rows` has its findings about single
--- rows. A row is identified by a digest, which is a hash of its key. `row_records` lists the ledgers.
+-- An added answer can replace an unreadable one, and then takes its time (`listed_at`). The parameter `given` is a
+-- partly filled row of `answers` with the person's input. A row is identified by the digest of its key.
 
 CREATE FUNCTION add_answer_file(given answers, OUT outcome text, OUT answer uuid)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

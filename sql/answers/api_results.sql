@@ -1,20 +1,12 @@
--- Results of imports at a partner's API. They are stored as answers that are about one known job (`answers.about_job`).
+-- Results of imports at a partner's API. They are stored as answers that are about one known job.
 --
 -- A route is a request, named in the manifest, that gives such a result. The route 'commit' stands for the API's reply
--- to the commit itself. A round is one poll of a destination for answers, and `answer_folders.tried_at` is when the
--- latest one began.
---
--- `reply_fields` has the values that Waybill keeps from the API's replies during a delivery. Some are ids, such as an
--- import id, by which the result is requested. An id belongs to only one job.
+-- to the commit itself. The result is requested by ids, such as an import id, that Waybill has kept from the API's
+-- replies during the delivery. An id belongs to only one job. A round is one poll of a destination for answers.
 --
 -- A delivered job stays in `awaited_results` until each route has an answer. A result that cannot be obtained is stored
--- as an unreadable answer, which needs attention (`needs_person`) and has the reason in `problem`.
---
--- A part (`answer_parts`) holds what an answer says about one delivery. `tied_by` says how it was matched to its job,
--- and `why_untied` why it was not. A part with `tied_by = 'person'` and a `file_result` means that a person has
--- supplied the result for the whole file.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
+-- as an unreadable answer, which needs attention. A part with `tied_by = 'person'` and a `file_result` means that a
+-- person has supplied the result for the whole file.
 
 CREATE FUNCTION keep_reply_fields(of_job uuid, attempt uuid, reply jsonb) RETURNS text[]
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -24,7 +16,7 @@ DECLARE
 BEGIN
     SELECT * INTO STRICT job FROM export_jobs WHERE id = of_job AND attempt_id = attempt;
     -- An id is unique only within a destination and the address to which the file was sent. A unique index on
-    -- `reply_fields` enforces that through `id_at`, which is null for the fields that are not ids.
+    -- `reply_fields` enforces that through `id_at`.
     id_scope := concat(
         job.destination_id,
         (

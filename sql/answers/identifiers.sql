@@ -1,8 +1,8 @@
 -- Indexes the identifiers by which a partner's answer can refer to a job's file: the delivery key, the file name, its
 -- stem (the name without extensions), the serial number, and the builder's reference.
 --
--- The table `quotes` has one row for each such identifier. The rows are written at cutoff 2 (the authorization to
--- send), so they exist before the file is sent and before any answer to it can arrive.
+-- They are written to `quotes` at cutoff 2 (the authorization to send), so they exist before the file is sent and
+-- before any answer to it can arrive.
 
 CREATE FUNCTION expects_answers(destination destinations) RETURNS boolean
 LANGUAGE sql IMMUTABLE
@@ -32,8 +32,8 @@ CREATE FUNCTION index_job_identifiers(job export_jobs) RETURNS void LANGUAGE plp
 DECLARE
     file_name text := regexp_replace(job.expected_file_name, '^.*/', '');
 BEGIN
-    -- A member of a set or a resend has a `partner_key`, which is the delivery key as the partner knows it. Members and
-    -- replacements have the serial number of their set or original, unless their kept file has one.
+    -- Members of a set and replacements have the serial number of their set or original, unless their kept file has
+    -- one.
     INSERT INTO public.quotes (job_id, kind, quote, destination_id, authorized_at)
     SELECT job.id, kind, quote, job.destination_id, job.delivery_authorized_at
     FROM (
@@ -55,7 +55,6 @@ BEGIN
                        (SELECT serial FROM public.kept_files WHERE job_id = job.id),
                        (
                            SELECT serial
-                           -- `turns` has each job's position in the delivery order, and its serial number.
                            FROM public.turns
                            WHERE original_job_id = coalesce(job.member_of, job.replaces_job_id, job.id)
                        )

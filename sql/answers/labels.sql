@@ -1,19 +1,9 @@
 -- Resolves labels to rows. A label is what a partner quotes instead of a row's key, such as a trace number or a line
--- number. `row_labels` stores the digest of each label with its file, and with the row's position in a batch (the rows
--- of one build). The ledger (`row_entries`) has the digest of the row's key at that position.
+-- number. It leads to a position in a batch, and the ledger's entry at that position has the digest of the row's key.
 --
 -- The same label can mean different rows in different files. So a finding in `answer_rows` keeps the label's digest
 -- until its part (the findings about one delivery) is matched to a job, and then gets the digest of the row's key. If
 -- the file has no such label, the finding keeps the label's digest, and counts as a row that the file did not have.
---
--- A digest is a hash. `row_labels.file` identifies a file by its checksum (see file_hash_prefix), and `member` tells
--- the files within an archive apart. In `answer_rows`, `words` is the partner's identifier as text, and `is_group`
--- marks a finding about several rows that the partner names only together.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup. In the
--- same way, `batch_id + 0` keeps it from using the index on the batch instead of the one on the label. Several
--- functions turn sequential scans off, because a plan cached while the tables were small would scan a whole table for
--- each row.
 
 CREATE FUNCTION uses_of_label(wanted uuid) RETURNS SETOF row_labels LANGUAGE sql STABLE AS $$
     SELECT * FROM public.row_labels WHERE label = wanted ORDER BY batch_id + 0 DESC OFFSET 0
@@ -33,8 +23,7 @@ BEGIN
                  ORDER BY batch_id DESC, file DESC LIMIT 1000
              ) AS one
     ),
-    -- Join the labels to the jobs by batch and file. Grouping does that in one pass, whatever the planner estimates of
-    -- the two lists' sizes.
+    -- Join the labels to the jobs by grouping them by batch and file.
     sent AS (
         SELECT array_remove(array_agg(wanted), NULL) AS labels, array_remove(array_agg(job), NULL) AS senders
         FROM (
@@ -179,7 +168,6 @@ BEGIN
         WHERE new_number <> finding.number
     )
     INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason, is_warning, row_key)
-    -- An empty `row_key` marks a refused row whose key text is not known yet. A balance fills it in.
     SELECT part.id, new_number, false, key, result, code, words, reason, is_warning,
            CASE WHEN result = 'refused' THEN '{}'::text[] END
     FROM finding

@@ -1,31 +1,6 @@
 -- Matches the parts of an answer to jobs, and lets a person match or dismiss what is left.
 --
--- A part (`answer_parts`) holds the findings of an answer that are about the same delivery. It is matched automatically
--- only if it can be about no other job. Otherwise its answer needs attention (`answers.needs_person`).
---
--- The columns call a match a "tie": `tied_by` says how a part was matched, and `why_untied` why it was not. `quote` is
--- the identifier by which the partner names the delivery, and the table `quotes` has the identifiers of each job.
--- `answers.listed_at` is when a host first saw the answer.
---
--- `tied_by` is the kind of identifier that matched (key, name, stem, serial or reference), or 'rows' or 'labels' (the
--- job's file had the rows that the part names), 'request' (an API gave the answer about this job, `about_job`), or
--- 'person'. `why_untied` is one of:
--- - 'fits_none', 'fits_several' or 'names_nothing' (the part has no identifier to match by), or a result of
---   doubt_about_match
--- - 'unclear' (the reader did not understand these records), 'skipped' (its settings skip them, although they may name
---   our rows), or 'mentioned' (see mentions.sql)
--- - 'other_amount' or 'unproven_return', for a bank's entry that may or may not be the return of one of our payments
---
--- `answer_rows` has the findings about single rows, each identified by a digest (a hash of its key or label). A
--- finding's `result` is accepted, refused, or received (the partner has the row, but has not decided on it). A part
--- counts those findings in `named_rows`, and the refusals among them in `refusals`. A job's verdict (`job_answers`)
--- combines all its answers.
---
--- `answers.rules` has the reader's settings. `period_seconds` is the period after a delivery in which its answer is
--- expected, `query` is the query whose row keys the partner quotes, `quotes_labels` says that it quotes labels instead,
--- and `reads_returns` that its refusals are returned payments.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
+-- A part is matched automatically only if it can be about no other job. Otherwise its answer needs attention.
 
 CREATE FUNCTION best_matching_jobs(answer answers, jobs uuid[]) RETURNS uuid[] LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -302,14 +277,12 @@ COMMENT ON FUNCTION resolve_rows IS
     'Resolves the labels in an answer''s matched parts to rows. Then, where a part both refuses a row and accepts it '
     'with a warning, downgrades the warning to received, so that it does not dispute the refusal.';
 
--- Sequential scans are off because a plan cached while the tables were small would scan a whole table for each row.
 CREATE FUNCTION refresh_answer_status(of_answer uuid) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
     UPDATE public.answers
     SET notices = summary
     FROM public.summarize_notices(of_answer) AS summary
     WHERE id = of_answer AND summary IS NOT NULL;
-    -- `answer_differences` has what a changed reader has read differently (see rereading.sql).
     UPDATE public.answers
     SET needs_person = dismissed_at IS NULL
         AND (
@@ -344,7 +317,7 @@ BEGIN
     PERFORM public.resolve_rows(of_answer);
     PERFORM public.note_returns(answers) FROM public.answers WHERE id = of_answer AND rules ? 'reads_returns';
     -- The new verdict may cancel the decision to send a refused row again, and no build may take the row meanwhile. So
-    -- lock the ledgers (`row_records`). Marking rows to be sent again also takes this lock first.
+    -- lock the ledgers. Marking rows to be sent again also takes this lock first.
     PERFORM FROM public.row_records
     WHERE destination_id = (SELECT destination_id FROM public.answers WHERE id = of_answer)
       AND EXISTS (

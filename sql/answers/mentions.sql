@@ -5,20 +5,8 @@
 -- If such a word is the key or label of a row, that row is "mentioned": it stays undecided, and the answer needs
 -- attention.
 --
--- A part (`answer_parts`) holds what an answer says about one delivery, and `answer_rows` has its findings about single
--- rows. The ledger (`row_entries`) has each row at a position in a batch, which is the rows of one build.
---
--- A finding's `result` is accepted, refused, or received (the partner has the row, but has not decided on it). A part's
--- `file_result` is for the whole file, and can also be partly_accepted. A digest is a hash of a row's key or label.
--- `answers.listed_at` is when a host first saw the answer.
---
--- Two of the reader's settings (`answers.rules`) accept rows by default. `accepts_unnamed_rows` says that the partner
--- lists only the rows that it does not accept. `accepts_by_silence` accepts whatever is not refused within
--- `period_seconds` (see silence.sql).
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup. Several
--- functions turn sequential scans off, because a plan cached while the tables were small would scan a whole table for
--- each row.
+-- Two of the reader's settings accept rows by default: `accepts_unnamed_rows` at once, and `accepts_by_silence` after
+-- the reader's period (see silence.sql).
 
 CREATE FUNCTION jobs_accepted_by_default(of_answer uuid) RETURNS uuid[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
@@ -204,8 +192,7 @@ BEGIN
         ORDER BY identified.job
     LOOP
         SELECT * INTO job FROM export_jobs WHERE id = in_text.job;
-        -- Compare three lists of rows: those in the text, those with findings, and those in the file. Grouping does
-        -- that in one pass, whatever the planner estimates of their sizes.
+        -- Compare three lists of rows by grouping them: those in the text, those with findings, and those in the file.
         SELECT count(*) AS in_file, count(*) FILTER (WHERE is_mentioned) AS mentioned,
                array_agg(digest) FILTER (WHERE word IS NOT NULL) AS digests,
                array_agg(word) FILTER (WHERE word IS NOT NULL) AS certain_words

@@ -1,9 +1,5 @@
 -- Summaries of notices. A notice is a remark in an answer that refuses nothing, such as a changed account number. It
--- changes no result, but its answer needs attention (`answers.needs_person`) until a person dismisses it.
---
--- Each notice belongs to a part (`answer_parts`), which holds what an answer says about one delivery.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
+-- changes no result, but its answer needs attention until a person dismisses it.
 
 CREATE FUNCTION summarize_notices(of_answer uuid) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -47,8 +43,6 @@ COMMENT ON FUNCTION notices_about IS
 GRANT EXECUTE ON FUNCTION notices_about TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
--- Sequential scans are off, because a plan that was made while the tables were small would read all findings and
--- notices for each row of a search.
 CREATE FUNCTION notice_about_row(of_job uuid, digest uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 BEGIN

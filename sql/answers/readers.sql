@@ -2,18 +2,8 @@
 -- readers, such as one for status reports and one for returns. Each expects its own answer to a file, within its own
 -- period.
 --
--- The readers' settings are in `destinations.rules`: the first under `answers`, and the rest under `answers.others`.
--- `answer_readers` has what must be remembered about each reader across changes of those settings.
---
--- In a reader's settings, `reader` is its plugin and `name` is its file name pattern. `answers.digest` in the rules is
--- a hash of everything that decides how answers are read. A round is one poll of a destination for answers, and
--- `answer_folders` has the state of that polling.
---
--- A job's verdict (`job_answers`) combines all its answers. The result 'received' means that the partner has the file
--- but has not decided on it, and `pending_rows` counts the rows of which that is said. A part (`answer_parts`) holds
--- what one answer says about one delivery.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
+-- The readers' settings are in `destinations.rules`: the first under `answers`, and the rest under `answers.others`. An
+-- answer stores the settings of its reader in `answers.rules`. A round is one poll of a destination for answers.
 
 CREATE FUNCTION answer_readers_in(rules jsonb) RETURNS SETOF jsonb LANGUAGE sql IMMUTABLE ROWS 2 BEGIN ATOMIC
     SELECT jsonb_array_elements(
@@ -189,7 +179,7 @@ BEGIN
         WHERE id = of_job
         UNION ALL
         SELECT job_id, authorized_at
-        -- `quotes` has the identifiers of sent files, with exactly one of the kind 'key' for each.
+        -- Each sent file has exactly one identifier of the kind 'key'.
         FROM quotes
         WHERE of_job IS NULL
           AND destination_id = destination

@@ -2,18 +2,10 @@
 --
 -- - A round is one poll of a destination's answer folder or API. One host at a time runs it, under a lease in
 --   `answer_folders`.
--- - A reading is one pass of a reader over a stored answer. `answers.reading` holds its token, so a host that was
---   superseded by a later reading can write nothing. An answer counts only once it has been read to its end.
--- - A finding is one thing that the reader reports, such as "row 7 is refused".
--- - A part (`answer_parts`) groups the findings that are about the same delivery, and is matched to at most one job.
---   Its findings about single rows are in `answer_rows`. `tied_by` says how it was matched, and `why_untied` why it was
---   not.
--- - `quotes` has the identifiers by which an answer can refer to a job (see identifiers.sql).
--- - An answer's `outcome` is null until a reading ends (see finish_reading), and `needs_person` means that it needs
---   attention. `about_job` is set if it is an API's result for a known job (see api_results.sql), and `rereads` if the
---   row only collects a second reading of another answer (see rereading.sql).
--- - `answers.rules` has the settings of the reader. Their `digest` is a hash of everything that decides how answers are
---   read.
+-- - A reading is one pass of a reader over a stored answer. It has a token, so a host that was superseded by a later
+--   reading can write nothing. An answer counts only once it has been read to its end.
+-- - A finding is one thing that the reader reports, such as "row 7 is refused". The findings that are about the same
+--   delivery form a part, which is matched to at most one job.
 
 CREATE FUNCTION claim_answer_folder(
     served uuid[], rules_digests text[], new_token uuid, lease interval, OUT destination uuid, OUT was_requested boolean
@@ -35,14 +27,12 @@ BEGIN
     JOIN destinations
         ON destinations.id = offered.id
             AND rules #>> '{answers,digest}' = offered.digest
-            -- Files that were already sent are still answered after a retirement or a restore. `attention_since` is set
-            -- while a person has to fix something, such as a refused credential.
+            -- Files that were already sent are still answered after a retirement or a restore.
             AND (enabled OR is_retired(offered.id) OR disabled_by_recovery(offered.id) IS NOT NULL)
             AND attention_since IS NULL
     JOIN answer_folders AS folder ON folder.destination_id = offered.id
     WHERE coalesce(expires_at < clock_timestamp(), true)
-      -- A round is due if there was none yet (`tried_at` is when the last one began), if a person has asked for one, or
-      -- if the destination has changed.
+      -- A round is due if there was none yet, if a person has asked for one, or if the destination has changed.
       AND (
           tried_at IS NULL
           OR requested_at > tried_at

@@ -1,22 +1,8 @@
 -- Rereading. When a reader or its settings change, the stored answers are read again. The new reading replaces the old
 -- one, and a person reviews what differs (`answer_differences`).
 --
--- The second reading is collected under a temporary row of `answers`, whose column `rereads` points to the original.
--- The parameter `second` is that row, so `second.rereads` is the id of the original answer.
---
--- A part (`answer_parts`) holds what an answer says about one delivery. `tied_by` says how it was matched to its job,
--- and `why_untied` why it was not. `answer_rows` has its findings about single rows, and `words` is the partner's
--- identifier for such a row.
---
--- A part's `grouped_by` says what its findings have in common. It is 'nothing' if they have no identifier to match by,
--- 'request' if they are an API's result for a known job, 'unclear' if the reader did not understand them, and 'written
--- off' with an id if replace_parts has kept them from an earlier reading. `quote` is the partner's identifier for the
--- delivery, and `named_rows` counts the findings about rows.
---
--- A digest is a hash, and a verdict (`job_answers`) is the combined result of all answers to a job. `pending_verdicts`
--- lists the jobs that need a new one.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
+-- The second reading is collected under a temporary row of `answers`. The parameter `second` is that row, so
+-- `second.rereads` is the id of the original answer.
 
 CREATE FUNCTION queue_rereading(of_answer uuid) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -206,7 +192,6 @@ BEGIN
     FOR changed IN
         WITH difference AS MATERIALIZED (SELECT * FROM differences_of(second)),
         recorded AS (
-            -- `was_taken_again`: the first reading refused the row, and a later batch has taken it since.
             INSERT INTO answer_differences (answer_id, job_id, words, change)
             SELECT second.rereads, job, named_as,
                    change || jsonb_build_object(
@@ -314,7 +299,6 @@ END $$;
 COMMENT ON FUNCTION replace_parts IS
     'Replaces the parts of an answer with those of its second reading, but keeps the refusals that were written off.';
 
--- Sequential scans are off because a plan cached while the tables were small would scan a whole table for each row.
 CREATE FUNCTION replace_reading(second answers) RETURNS boolean
 LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
 DECLARE
@@ -322,7 +306,7 @@ DECLARE
     differs boolean := false;
 BEGIN
     SELECT * INTO first FROM answers WHERE id = second.rereads FOR NO KEY UPDATE;
-    -- Lock the destination's ledgers (`row_records`), so that no build takes a row while its result changes.
+    -- Lock the destination's ledgers, so that no build takes a row while its result changes.
     PERFORM FROM row_records WHERE destination_id = first.destination_id ORDER BY id FOR NO KEY UPDATE;
     IF NOT EXISTS (SELECT FROM uploads WHERE id = first.upload_id AND removed_at IS NULL)
        OR (

@@ -1,13 +1,7 @@
 -- Returned payments. A bank can return a payment weeks after it accepted the file. A return is stored as a refusal that
 -- was found by a reader with `returns = true`, and is matched to a payment that has arrived.
 --
--- The ledger (`row_records`, `row_entries`) has each row at a position in a batch, which is the rows of one build. A
--- part (`answer_parts`) holds what an answer says about one delivery, and `quotes` has the identifiers of each file.
---
--- A row is identified by a digest, which is a hash of its key or label. A label is valid only in one file, which
--- `row_labels.file` and file_hash_prefix identify. `publish_intended_at` is when a job passed the publish fence.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
+-- A row is identified by the digest of its key or label. A label is valid only in one file.
 
 CREATE FUNCTION payments_named(of_answer uuid, row_digests uuid[], extra_key_digests uuid[], file_identifiers text[])
 RETURNS TABLE (

@@ -1,12 +1,9 @@
 -- Acceptance by silence. Some partners write an answer only when something is wrong, so rows that they have not refused
 -- within the agreed period count as accepted.
 --
--- Silence counts only if Waybill would have seen a refusal. `answer_readers.silent_for` holds the ranges of sending
--- times for which that is established. Silence is not an answer: it does not prove that a file arrived, and a later
--- refusal still counts. A round is one poll of a destination for answers.
---
--- `answers.needs_person` means that an answer needs attention. A part (`answer_parts`) holds what an answer says about
--- one delivery, and is unmatched if it has no job. `job_answers` has the combined verdict of all answers to a job.
+-- Silence counts only if Waybill would have seen a refusal, which note_silence records after a round (one poll of a
+-- destination for answers). Silence is not an answer: it does not prove that a file arrived, and a later refusal still
+-- counts.
 
 CREATE FUNCTION note_silence(destination uuid, round_token uuid, rules_digest text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -66,9 +63,9 @@ BEGIN
     INTO waits
     FROM answer_waits(job.destination_id, of_job);
     -- Silence accepts nothing if the partner may have refused rows that it has not named. That is so if it has both
-    -- refused and accepted the file (`is_disputed`), if its counts do not fit (`counts_disagree`), if it refuses a key
-    -- that the file did not have or leaves a group undecided (`has_unplaced_doubts`), or if it has refused a group of
-    -- rows, left rows pending, or accepted only some rows without saying which.
+    -- refused and accepted the file, if its counts do not fit, if it refuses a key that the file did not have or leaves
+    -- a group undecided, or if it has refused a group of rows, left rows pending, or accepted only some rows without
+    -- saying which.
     IF waits.until IS NULL
        OR waits.lacks_answer
        OR job.status <> 'Completed'

@@ -1,17 +1,8 @@
 -- Reports on what answers say that could not be matched to a job or a row.
 --
--- A part (`answer_parts`) holds the findings of an answer about one delivery. An unmatched part counts for no job until
--- a person matches it, but it is shown on every job and row that it may be about. `fitting_jobs` lists those jobs, and
--- `why_untied` says why it is unmatched. The reason 'mentioned' marks rows that the answer's text contains although the
--- reader reported nothing about them (see mentions.sql).
---
--- `answer_rows` has the findings about single rows, each identified by a digest (a hash of its key or label). A
--- finding's `result` is accepted, refused, or received (the partner has the row, but has not decided on it).
--- `answers.listed_at` is when a host first saw the answer, and `needs_person` means that it needs attention.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup. Several
--- functions turn sequential scans off, because a plan cached while the tables were small would scan a whole table for
--- each row.
+-- An unmatched part counts for no job until a person matches it, but it is shown on every job and row that it may be
+-- about. A mention is a row that the answer's text contains although the reader reported nothing about it (see
+-- mentions.sql).
 
 CREATE FUNCTION count_undecided_mentions(mentions answer_parts) RETURNS bigint
 LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$

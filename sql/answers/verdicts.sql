@@ -4,16 +4,8 @@
 -- facts_for_verdicts, decides in Rust (host/rules/src/answers/verdict/), and calls record_verdict. This file also has
 -- the guard that keeps a partly accepted file from being replaced.
 --
--- A part (`answer_parts`) holds what one answer says about one delivery. `answer_rows` has its findings about single
--- rows, or about groups of rows that the partner names only together. A mention is a row that the answer's text
--- contains although the reader reported nothing about it (see mentions.sql). `row_records` lists the ledgers.
---
--- A finding's `result` is accepted, refused, or received (the partner has the row, but has not decided on it). A part's
--- `file_result` is for the whole file, and can also be partly_accepted. A row is identified by a digest, which is a
--- hash of its key. A refusal is disputed if the partner has also accepted the row or file. `listed_at` is when a host
--- first saw an answer.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
+-- A mention is a row that the answer's text contains although the reader reported nothing about it (see mentions.sql).
+-- A refusal is disputed if the partner has also accepted the row or file.
 
 CREATE FUNCTION tally_named_rows(job export_jobs, parts bigint[], of_query text)
 RETURNS TABLE (kind text, first_refusal bigint, last_acceptance bigint, last_receipt bigint, count bigint)
@@ -73,8 +65,6 @@ COMMENT ON FUNCTION tally_named_rows IS
     '(`last_receipt`). The kind is group, row, or unknown_row for a row that the job''s file did not have, which only '
     'the ledger of `of_query` can show.';
 
--- Sequential scans are off because a plan cached while the tables were small would scan all findings for each refused
--- row.
 CREATE FUNCTION count_refused_rows(
     of_job uuid, OUT releasable bigint, OUT released bigint, OUT disputed bigint, OUT has_doubtful_labels boolean,
     OUT written_off bigint
@@ -131,7 +121,6 @@ COMMENT ON FUNCTION is_numbered_differently IS
 GRANT EXECUTE ON FUNCTION is_numbered_differently TO waybill_api, waybill_corrector, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;
 
--- Sequential scans are off because a plan cached while the tables were small would scan a whole table for each row.
 CREATE FUNCTION facts_for_verdicts() RETURNS TABLE (job uuid, earlier jsonb, facts jsonb)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off AS $$
@@ -143,7 +132,6 @@ BEGIN
         -- lock.
         PERFORM pg_advisory_xact_lock(hashtextextended(job::text, 71));
         SELECT * INTO sent FROM export_jobs WHERE id = job;
-        -- `refusals` is null in a verdict that was stored before version 0.5.0.
         earlier := (
             SELECT to_jsonb(one) || jsonb_build_object('refusals', coalesce(refusals, refused_rows + refused_groups))
             FROM job_answers AS one
@@ -236,8 +224,7 @@ BEGIN
     updated.needs_look := earlier.result IS DISTINCT FROM updated.result OR earlier.needs_look;
     INSERT INTO job_answers SELECT (updated).*;
     IF change = 'raised' AND updated.result = 'partly_accepted' THEN
-        -- Clearing the state of a problem that is already open makes it be announced again. `is_about_rows` would mean
-        -- that only owed rows had raised it.
+        -- Clearing the state of a problem that is already open makes it be announced again.
         INSERT INTO problems (tenant_id, destination_id, delivery_key)
         VALUES (job.tenant_id, job.destination_id, main_delivery_key(job))
         ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE

@@ -14,8 +14,7 @@ BEGIN
     SELECT * INTO former FROM database_environment;
     environment := former.name;
     disabled := 0;
-    -- `named_at` is when the environment was last set. A destination that was written since then shows that the
-    -- database is in use.
+    -- A destination that was written since the environment was last set shows that the database is in use.
     IF former.name = new_environment
        OR (NOT installation_in_recovery_mode() AND EXISTS (SELECT FROM destinations WHERE updated_at > former.named_at))
     THEN

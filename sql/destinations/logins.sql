@@ -1,14 +1,5 @@
 -- Logins to a partner's server. Repeated failed logins can lock our account there, so all hosts together try one login
 -- at a time for each endpoint, and do not try a refused credential again.
---
--- `logins` has a row for each destination:
--- - `holder` and `expires_at` are the login lock. The holder is an id for the login that is in progress.
--- - `refusal` is the error with which the server last refused the login, and `credentials` identifies the credential
---   that it refused. That is a digest of the user name and of where the secret is stored, not of the secret.
--- - `cause` identifies the credential that stopped the destination, so that all destinations with the same cause can be
---   resumed together.
---
--- A destination is stopped while `destinations.attention_since` is set, and a person clears that by resuming it.
 
 -- The function is volatile, so each statement after the advisory lock sees what its previous holder committed.
 CREATE FUNCTION acquire_login_lock(

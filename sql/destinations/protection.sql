@@ -1,11 +1,7 @@
 -- A destination's protection is the encryption, signing and approval that it applies to its files.
 --
 -- Hosts can serve different versions of a destination, for example during a rollout. No host may send a file with less
--- protection than the active version has, or than another running host asks for. The active version is the row of
--- `destination_versions` that has `in_force_since`, and `served_versions` lists the version that each host serves.
---
--- A version's `revision` is the number in its partner.toml, or 0 if that has none. `chosen_at` is null if the version
--- was never active.
+-- protection than the active version has, or than another running host asks for.
 
 CREATE FUNCTION protection_of(description jsonb) RETURNS text[] LANGUAGE sql IMMUTABLE
     RETURN array_remove(ARRAY[
@@ -64,9 +60,8 @@ BEGIN
           AND (kind <> 'approval'
                OR (other.chosen_at IS NULL AND other.revision NOT BETWEEN 1 AND active.revision - 1))
         UNION
-        -- Protection that a running worker has found in bundle files that it refused to load. Its `report` lists the
-        -- kinds for each destination. As in is_still_served, a host counts as running for 30 seconds after it was last
-        -- seen.
+        -- Protection that a running worker has found in bundle files that it refused to load. As in is_still_served, a
+        -- host counts as running for 30 seconds after it was last seen.
         SELECT jsonb_array_elements_text(report -> 'refused_protection' -> destination::text)
         FROM public.hosts
         WHERE stopped_at IS NULL AND seen_at > statement_timestamp() - interval '30 seconds' AND 'worker' = ANY (roles)

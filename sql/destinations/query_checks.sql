@@ -1,10 +1,7 @@
 -- Whether the queries of a destination's active version can run, as checked against their source databases.
 --
 -- A query that cannot run is reported from the moment its version becomes active until one check succeeds. The report
--- does not stop any job. In `query_checks`, `fault` is the error, and is null after a success.
---
--- A version is identified by its `digest`. The active one is the row of `destination_versions` that has
--- `in_force_since`.
+-- does not stop any job.
 
 CREATE FUNCTION note_query_check(destination uuid, checked_digest text, error_text text, certain boolean) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

@@ -1,8 +1,5 @@
 -- Whether a destination is still in service: it can be retired, no longer served by a host, or disabled by the recovery
 -- after a database restore.
---
--- `retirements` has a row for each destination that a person has taken out of service. `served_versions` lists the
--- version of each destination that each host has loaded.
 
 CREATE FUNCTION is_retired(destination uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -22,8 +19,7 @@ COMMENT ON FUNCTION guard_retired IS
     'Refuses to queue a job for a retired destination. The jobs that an existing job creates for the files of its set, '
     'or for its pieces, are exempt.';
 
--- `member_of` is set for a job that sends one file of a set, and `piece_of` for a piece. Their retries, which have
--- `replaces_job_id`, are not exempt.
+-- Members of a set and pieces are exempt, but their retries are not.
 CREATE TRIGGER guard_retired_insert BEFORE INSERT ON export_jobs
 FOR EACH ROW WHEN (
     NEW.status = 'Queued' AND (coalesce(NEW.member_of, NEW.piece_of) IS NULL OR NEW.replaces_job_id IS NOT NULL)

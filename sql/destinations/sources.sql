@@ -1,12 +1,7 @@
 -- A source is the database that a destination's query reads. This file stores the warnings that builds have about their
 -- sources, and handles a source credential that several destinations share.
 --
--- `logins.cause` identifies the credential that stopped a destination. Destinations with the same cause are resumed
--- together (see logins.sql).
---
--- A destination is stopped while `destinations.attention_since` is set. Its active version is the row of
--- `destination_versions` that has `in_force_since`, and that row's `description` maps the dotted path of each setting
--- to its value.
+-- Destinations that are stopped by the same credential are resumed together (see logins.sql).
 
 CREATE FUNCTION note_sources(destination uuid, notes jsonb) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

@@ -2,7 +2,7 @@
 --
 -- To announce something is to insert a row into `events`. That happens in the transaction of the change that it
 -- reports, so the two commit together. The same transaction puts the event into the outbox for each subscribed channel.
--- A channel is a webhook, mail or chat, and the table `webhooks` lists all of them.
+-- A channel is a webhook, mail or chat.
 
 CREATE FUNCTION announce(event_type text, tenant uuid, destination uuid, job uuid, event_detail jsonb) RETURNS void
 LANGUAGE plpgsql AS $$
@@ -39,9 +39,8 @@ SELECT event.id, event.position, event.tenant_id, event.type, event.recorded_at,
            'tenant', event.tenant_id, 'destination', event.destination_id, 'job', event.job_id,
            'destination_name', (SELECT name FROM destinations WHERE id = event.destination_id),
            'file', (
-               -- A job gets `expected_file_name` only at cutoff 2. For a piece, which has a `piece_value`, the name of
-               -- its kept file is used until then, because only the name tells people which piece it is, such as which
-               -- purchase order.
+               -- A job gets `expected_file_name` only at cutoff 2. For a piece, the name of its kept file is used until
+               -- then, because only the name tells people which piece it is, such as which purchase order.
                SELECT coalesce(
                    job.expected_file_name,
                    (
@@ -66,7 +65,6 @@ LANGUAGE plpgsql AS $$
 DECLARE
     message uuid := gen_random_uuid();
 BEGIN
-    -- The kind 'Webhook' is used for mail and chat too. `outbox_claims` tracks the sending of the entry.
     INSERT INTO outbox (message_id, kind, event_id, created_at) VALUES (message, 'Webhook', event, clock_timestamp());
     INSERT INTO outbox_claims (message_id, channel, ready_at) VALUES (message, of_channel, clock_timestamp());
     RETURN message;

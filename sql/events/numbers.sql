@@ -1,8 +1,7 @@
 -- Gives events their positions in the stream that clients follow.
 --
 -- Transactions do not commit in the order of their events' ids, so a client that followed the ids could miss an event.
--- Positions are therefore assigned after the commit, and a client that follows them misses none. The single row of
--- `event_stream` has the highest position so far.
+-- Positions are therefore assigned after the commit, and a client that follows them misses none.
 
 CREATE FUNCTION number_events(max_count integer) RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

@@ -1,14 +1,12 @@
 -- Approval of files before they are sent. A file that needs approval is sent only with the bytes that were approved.
 --
--- The built file waits in `kept_files`, where `is_fixed` means that the job must send exactly this file. It can need
--- approval for two reasons:
+-- The built file waits as a kept file. It can need approval for two reasons:
 -- - The destination has `approval = true`. This takes a second person, who has not created or edited the job.
 -- - The file is suspicious, because it is small or repeats another delivery (`waits_because`). Its author may approve
 --   it.
 --
 -- A delivery's authors are the people who have created or edited one of its jobs. A set is approved as a whole, through
--- the job that built it and sends its last file. Its other files are sent by member jobs, which have `member_of` (see
--- sql/sets/members.sql).
+-- the job that built it and sends its last file. Its other files are sent by member jobs (see sql/sets/members.sql).
 
 CREATE FUNCTION kept_file_rules_of(this_job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 BEGIN

@@ -1,11 +1,8 @@
 -- Kept files are built files that Waybill stores, so that they can be approved, downloaded or sent again with the same
--- bytes. `kept_files` links a job to up to three contents, each stored once in `uploads`: the bytes that are sent
--- (`upload_id`), their clear text before encryption (`clear_upload_id`), and the first rows, which an approver sees
--- (`rows_upload_id`). A content is complete once it has `bytes`, and is gone once it has `removed_at`.
+-- bytes.
 --
--- If `is_fixed` is set, the job must send exactly that file. Otherwise each attempt builds a new one. A member is a job
--- that sends one file of a set (see sql/sets/members.sql). A resend is a new delivery of a file that was delivered
--- before, and its `resends` refers to the original job of that file.
+-- A member is a job that sends one file of a set (see sql/sets/members.sql). A resend is a new delivery of a file that
+-- was delivered before.
 
 CREATE FUNCTION note_content(of_job uuid, attempt uuid, input_digest bytea)
 RETURNS TABLE (earlier_job uuid, earlier_key text)
@@ -28,7 +25,6 @@ BEGIN
     WHERE noted.digest <> excluded.digest;
     RETURN QUERY
     SELECT job.id, job.delivery_key
-    -- OFFSET 0 keeps PostgreSQL from merging a subquery into a join, so that it stays an index lookup for each row.
     FROM content_digests AS other CROSS JOIN LATERAL (SELECT * FROM export_jobs WHERE id = other.job_id OFFSET 0) AS job
     WHERE other.destination_id = this_job.destination_id AND other.digest = input_digest
       AND job.delivery_key <> this_job.delivery_key
@@ -92,7 +88,6 @@ BEGIN
                 ELSE add_member(this_job, coalesce(this_job.replaces_job_id, of_job), place, NULL)
             END,
             file.upload_id, file.clear_upload_id, file.name, file.member, file.part, file.row_count,
-            -- `turns` has the delivery's serial number.
             (SELECT serial FROM turns WHERE original_job_id = coalesce(this_job.replaces_job_id, of_job)),
             file.is_encrypted, fixed, keep_for, why, second_person, file.rows_upload_id
         );
@@ -126,8 +121,7 @@ BEGIN
       -- A replacement gets the original job's scope. If the latest job was edited to another scope, its file does not
       -- fit.
       AND (one).scope = (SELECT scope FROM public.export_jobs WHERE id = coalesce((one).replaces_job_id, (one).id))
-      -- The file cannot be reused if its rows must not be sent, for example because another file has them. `row_files`
-      -- says which of the ledger's rows are in the file.
+      -- The file cannot be reused if its rows must not be sent, for example because another file has them.
       AND NOT EXISTS (
           SELECT FROM public.row_files
           WHERE upload_id = kept.upload_id
@@ -155,8 +149,7 @@ GRANT EXECUTE ON FUNCTION file_for_replacement TO PUBLIC;
 
 CREATE FUNCTION discard_kept_file(former export_jobs, changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    -- `last_piece` is set for a run that has been divided into pieces. The "terms" in the message are the fields that a
-    -- person can edit.
+    -- The "terms" in the message are the fields that a person can edit.
     IF coalesce(former.resends, former.piece_of, set_of(former)) IS NOT NULL
        OR (
            SELECT last_piece FROM deliveries WHERE tenant_id = former.tenant_id AND delivery_key = former.delivery_key

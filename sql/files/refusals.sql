@@ -2,9 +2,6 @@
 --
 -- A refusal is stored as a cancellation request with `is_refusal`. It cancels the job, but the delivery is still owed.
 -- A retry then builds the file again under the same delivery key.
---
--- `resends` is set for a job that sends a delivered file again, `member_of` for one that sends a file of a set, and
--- `piece_of` for a piece.
 
 CREATE FUNCTION is_refused(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -144,8 +141,6 @@ COMMENT ON FUNCTION describe_unapproved_file IS
 GRANT EXECUTE ON FUNCTION describe_unapproved_file TO waybill_api, waybill_corrector, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;
 
--- Sequential scans are off, because a plan that was cached while the tables were small would scan one of them for each
--- row.
 CREATE FUNCTION compare_with_refused_files(of_job uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
@@ -173,9 +168,8 @@ BEGIN
                 FROM content_digests
                 WHERE job_id = refused.id
             ),
-            -- `row_entries` has the ledger's rows: `key` identifies a row, and `digest` its values. A refused row is
-            -- repeated if its current entry is in a batch of the new file. A query with send = "all" sends the same
-            -- rows every time, so it is left out.
+            -- A refused row is repeated if its current entry is in a batch of the new file. A query with send = "all"
+            -- sends the same rows every time, so it is left out.
             'rows', (
                 SELECT jsonb_build_object(
                     'refused', count(*),
@@ -183,8 +177,6 @@ BEGIN
                     'unchanged', count(*) FILTER (WHERE again.digest = entry.digest)
                 )
                 FROM row_batches AS batch
-                -- OFFSET 0 keeps PostgreSQL from merging a subquery into a join, so that it stays an index lookup for
-                -- each row.
                 CROSS JOIN LATERAL (SELECT * FROM row_entries WHERE batch_id = batch.id OFFSET 0) AS entry
                 LEFT JOIN LATERAL (
                     SELECT * FROM row_entries WHERE key = entry.key AND is_current LIMIT 1

@@ -1,5 +1,4 @@
--- `uploads` holds stored content: finished files that were uploaded for delivery, and kept files. `bytes` is the size,
--- and is null until the content is complete. Content can be removed later, which sets `removed_at`, so a new delivery
+-- Guards and describes stored content, such as uploaded and kept files. Content can be removed later, so a new delivery
 -- checks that its content still exists.
 
 CREATE FUNCTION guard_upload() RETURNS trigger

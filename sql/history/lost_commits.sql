@@ -2,12 +2,7 @@
 --
 -- The database's "history" is a pair of a system identifier and a timeline. Jobs, schedules, counters, ledgers and
 -- automatic retries store the history in which they are known to be correct, as `known_system` and `known_timeline`. In
--- any other history they wait for a person. `database_origin` has the original history, which needs no acceptance.
--- `restores` has the restores that a person or a host has declared.
---
--- `accepted_losses` has a row for each acceptance (`waybill database accept` or `recover`), which covers one job or, if
--- `job_id` is null, all jobs. `fences_intact` declares that no publish fence was lost. `standing` also accepts later
--- failovers in advance. An acceptance with both therefore declares that failovers lose nothing.
+-- any other history they wait for a person.
 --
 -- A "witness" is a host's latest publish fence, which the host keeps in a file. A database that lacks this fence has
 -- lost commits, even if its history is unchanged.
@@ -131,7 +126,7 @@ CREATE FUNCTION may_have_lost_rules(destination uuid) RETURNS boolean
 LANGUAGE sql STABLE
 RETURN installation_in_recovery_mode()
     OR (
-        -- `in_force_since` marks the active version. A destination without one is new, and has no rules to lose.
+        -- A destination without an active version is new, and has no rules to lose.
         EXISTS (SELECT FROM destination_versions WHERE destination_id = destination AND in_force_since IS NOT NULL)
         AND EXISTS (
             SELECT FROM (SELECT * FROM accepted_losses WHERE job_id IS NULL ORDER BY id DESC LIMIT 1) AS accepted
@@ -167,8 +162,6 @@ BEGIN
             WHERE job_id IS NULL
               AND NOT (standing AND fences_intact)
               AND recorded_at > moment
-              -- `recovered_losses` has the losses that were restored from journals. `is_in_doubt` means that a ledger
-              -- needed a person all the same.
               AND NOT EXISTS (SELECT FROM public.recovered_losses WHERE loss_id = id AND NOT is_in_doubt)
         );
 END $$;

@@ -1,14 +1,8 @@
 -- Enforces recovery mode. After a restore or failover, the database may lack deliveries that did happen, so nothing is
--- sent and no failure is concluded until a person accepts the loss. lost_commits.sql detects the loss: `known_system`
--- and `known_timeline` identify the database in which a row was written, and `history_is_known` says whether it can
--- still be trusted.
+-- sent and no failure is concluded until a person accepts the loss. lost_commits.sql detects the loss.
 --
 -- The triggers, whose names begin with `hold_`, skip a write instead of raising an error. Other statements thus need no
--- condition of their own for recovery mode. `standing_orders` has each destination's settings for automatic retry. The
--- newest row applies, and its `times` is the number of retries, or 0 if they are turned off.
---
--- history_is_known(NULL, ..., true) is false for a table row whose later changes a restore or failover may have lost.
--- NULL says that the row is not a job, and the last argument (as_proof) then has no effect.
+-- condition of their own for recovery mode.
 
 CREATE FUNCTION job_in_recovery_mode(job export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN

@@ -1,18 +1,7 @@
 -- Constraints and triggers that protect jobs and their events, whichever statement changes them.
 --
--- Each part of a host connects with its own database role. `allowed_transitions` lists the status changes that each
--- role may make, and `allowed_event_kinds` the events that it may record. A job's "terms" are the fields that a person
--- can edit: destination, scope and not_before. `delivery_forgotten` marks a job that a person closed as delivered after
--- a restore had lost its attempt.
---
--- These columns of `export_jobs` also appear here:
--- - `version` counts the edits of the terms, from 1.
--- - `sweep_count` counts how often the job had to be woken again because no worker picked it up.
--- - `known_system` and `known_timeline` identify the database in which the job was created or last claimed, so that a
---   restore can be detected.
--- - `completed_by_pieces` marks a run that is Completed because its pieces have arrived. It sent no file itself.
--- - `overwrite_agreement_ref` and `cannot_upload_statement` are statements of the person who created a replacement:
---   that the partner has agreed to an overwrite, and that no earlier attempt can still upload.
+-- Each part of a host connects with its own database role. Each role may make only certain status changes, and record
+-- only certain events. A job's "terms" are the fields that a person can edit: destination, scope and not_before.
 
 CREATE FUNCTION job_is_consistent(job export_jobs) RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE

@@ -1,9 +1,8 @@
 -- Limits on the rate of jobs and on concurrent sessions, which apply to all hosts together. A limit is set for one
 -- destination, or for an endpoint that several destinations share.
 --
--- `session_slots` has a row for each holder that has a session or waits for one, and its column `turn` orders them. A
--- holder is an id for the user of a session, such as an attempt. A slot expires unless its holder renews it.
--- `destinations.one_session_until` temporarily limits an endpoint to one session.
+-- A session needs a slot. Its holder, such as an attempt, must renew the slot, and holders that wait are served in
+-- order.
 --
 -- An advisory lock on the endpoint serializes the decisions. Its seed, the 1 in hashtextextended, separates it from
 -- other kinds of advisory lock.
@@ -204,10 +203,8 @@ GRANT EXECUTE ON FUNCTION detect_session_limit TO waybill_reconciler, waybill_re
 
 CREATE FUNCTION pause_as_asked(destination uuid, wait interval) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    -- This uses the same pause as for an unreachable destination. `pause_failures` counts the failed connections in a
-    -- row, and is at least 1 during a pause. `probe_job_id` is the one job that may test whether the server is back,
-    -- and is cleared so that none does during the wait. `asked_wait_until` keeps a shorter Retry-After from ending a
-    -- longer one.
+    -- This uses the same pause as for an unreachable destination. `probe_job_id` is cleared so that no job tests the
+    -- server during the wait. `asked_wait_until` keeps a shorter Retry-After from ending a longer one.
     UPDATE destinations
     SET asked_wait_until = greatest(asked_wait_until, statement_timestamp() + wait),
         paused_until = greatest(asked_wait_until, statement_timestamp() + wait),

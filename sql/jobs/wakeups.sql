@@ -1,7 +1,5 @@
 -- A wake-up is a message that tells a worker to look at a job. Every queued job needs one, or no worker would pick it
 -- up. Wake-ups are written to the outbox in the transaction that queues the job, and are delivered at least once.
---
--- `outbox` has the message, and `outbox_claims` says when and with what priority it is passed on to the workers.
 
 CREATE FUNCTION add_wakeup(job uuid, of_priority integer, ready_from timestamptz) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE

@@ -5,12 +5,7 @@
 -- into no other file unless a person asks for that. The set can then no longer be completed, because the partner could
 -- import those rows twice.
 --
--- Each row has a position in its batch (`row_batches`), and an entry in `row_entries`. The entry is current
--- (`is_current`) until a later batch takes the row, or a person decides to send it again. sent_rows.sql describes these
--- tables. `set_of` returns the id of a job's set, and `main_delivery_key` the set's delivery key.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays one index lookup for each
--- outer row.
+-- `set_of` returns the id of a job's set, and `main_delivery_key` the set's delivery key.
 
 CREATE FUNCTION unconfirmed_positions(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -27,8 +22,6 @@ COMMENT ON FUNCTION unconfirmed_positions IS
     'Returns the positions of those rows of a batch that have reached the partner only in unconfirmed files of an '
     'incomplete set.';
 
--- Sequential scans are off because PostgreSQL caches the plan. A plan that was made while the tables were small would
--- scan a whole table once for each row.
 CREATE FUNCTION unconfirmed_entries(this_job export_jobs) RETURNS SETOF row_entries
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
@@ -46,14 +39,11 @@ BEGIN
          LATERAL (
              SELECT * FROM row_entries WHERE batch_id = batch.id AND position <@ positions AND is_current OFFSET 0
          ) AS entry
-    -- A retired ledger is one whose query or row key the destination does not use any more.
     WHERE NOT isempty(positions) AND (SELECT retired_at IS NULL FROM row_records WHERE id = batch.record_id);
 END $$;
 COMMENT ON FUNCTION unconfirmed_entries IS
     'Returns the ledger entries of the unconfirmed rows in a job''s set, except for rows that have a newer version.';
 
--- Sequential scans are off because PostgreSQL caches the plan. A plan that was made while the tables were small would
--- scan a whole table once for each row.
 CREATE FUNCTION set_is_superseded(this_job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
@@ -62,7 +52,7 @@ BEGIN
     IF set_of(this_job) IS NULL THEN
         RETURN false;
     END IF;
-    -- Giving a set up closes its problem as 'dismissed'. `state` is the delivery's state at that time.
+    -- Giving a set up closes its problem as 'dismissed'.
     was_given_up := EXISTS (
         SELECT FROM problems
         WHERE tenant_id = this_job.tenant_id
@@ -70,8 +60,7 @@ BEGIN
           AND closed_as = 'dismissed'
           AND state IN ('failed', 'rejected')
     );
-    -- A batch can have entries that matter here only if `was_passed` is set. It means that a later batch has taken one
-    -- of its rows, or marked one to be sent again.
+    -- A batch can have entries that matter here only if `was_passed` is set.
     RETURN EXISTS (
         SELECT FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) AS batch,
                LATERAL (SELECT unconfirmed_positions(batch) WHERE batch.was_passed) AS unconfirmed (positions),
@@ -81,8 +70,8 @@ BEGIN
                    WHERE batch_id = batch.id AND NOT is_current AND position <@ positions
                    OFFSET 0
                ) AS entry
-        -- `released_by` is set if a person has decided to send the row again. The second alternative finds a row that a
-        -- later file has taken. It does not apply under send = "all", where every file repeats all rows.
+        -- The second alternative finds a row that a later file has taken. It does not apply under send = "all", where
+        -- every file repeats all rows.
         WHERE (entry.released_by IS NOT NULL AND was_given_up)
            OR (batch.send <> 'all' AND (batch_of_sent_row(entry.key)).kind = 'file')
     );

@@ -1,39 +1,11 @@
 -- Records which rows are owed, and finds out when they have arrived.
 --
 -- A row that a build or a balance has found is owed until it has arrived in any file, or a person writes it off. A row
--- that drops out of its query can also be withdrawn (withdrawn.sql). sent_rows.sql describes ledgers (`row_records`),
--- batches, positions and entries.
+-- that drops out of its query can also be withdrawn (withdrawn.sql).
 --
--- `row_debts` has the owed rows. A row is stored there only if the batch that found it does not deliver it, so an
--- ordinary delivery writes nothing to that table. These are its main columns:
--- - `batch_id` is the batch that found the row first, and `seen_by` is the latest batch whose query returned it.
--- - `owed_by` has the ids of all batches that owe the row.
--- - `carried_by` and `position` say which batch has taken the row since, if any. The row is owed until that has
---   arrived.
--- - `key` is a digest of the row key, and `digest` a digest of the row's values, which tells its versions apart. The
---   parameters `keys` and `digests` are parallel arrays of these two.
--- - `why` is 'due' (it goes into the next file), 'bad' (invalid), 'held' (put on hold by a person), 'late' (older than
---   the lookback, so only a balance finds it) or 'unsure' (late, and it may have been sent already).
--- - `is_missing` means that a later query should have returned the row, and did not.
--- - `needs_person` means that no batch has the row, and it is missing or not due, so it will not be sent by itself.
--- - `balanced_by` is the latest balance that found the row. It is null once a build could have taken the row.
---
--- These are the columns of `row_batches` that matter here:
--- - `kind` is 'file' for a build, and 'skip' for rows that a person has skipped or written off. `built_at` is null
---   until the batch has taken its last row.
--- - `held` has the positions that have arrived or still may, and has nothing to do with rows on hold. `applied` is the
---   value of `held` that the entries and owed rows already reflect. `is_open` means that the batch is not settled.
--- - `has_debts` marks a batch that may have owed rows. `counts_debts` says that its rows become owed again if they do
---   not arrive, and `holds_returned` that a person wants them put on hold in that case.
--- - `rows_read` counts the rows of its query, `rows_taken` those that it took, and `rows_dropped` those that the
---   builder received but did not report as written.
--- - `send` is the rule under which it took rows: each row 'once', each of its 'changes', or 'all' rows every time.
+-- The parameters `keys` and `digests` are parallel arrays, with the digests of row keys and of the rows' values.
 --
 -- A caller that changes an owed row must hold the lock on its ledger's row in `row_records`.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays one index lookup for each
--- outer row. Where a function turns sequential scans off, the reason is that PostgreSQL caches its plans. A plan that
--- was made while the tables were small would scan a whole table once for each row.
 
 CREATE FUNCTION id_range_of(batch row_batches) RETURNS int8multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -131,8 +103,7 @@ COMMENT ON FUNCTION link_owed_rows IS
 CREATE FUNCTION mark_owed_rows_seen(batch row_batches, keys uuid[], digests bigint[]) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
-    -- This statement only updates existing rows. It is written as an upsert because ON CONFLICT always finds a row by
-    -- its index, whatever the planner estimates for the table's size.
+    -- This statement only updates existing rows, although it is written as an upsert.
     INSERT INTO row_debts AS owed_row (key, batch_id, owed_by, digest, why, seen_by, carried_by, position)
     SELECT DISTINCT ON (one.key) one.key, batch.id, '{}', one.digest, 'due', batch.id, entry.batch_id, entry.position
     FROM unnest(keys, digests) AS one (key, digest)
@@ -240,8 +211,7 @@ COMMENT ON FUNCTION rows_to_owe_again IS
 
 CREATE FUNCTION report_stuck_owed_rows(of_ledger integer) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    -- `is_about_rows` says that the problem reports nothing new about the file, so it does not undo an earlier decision
-    -- to give the file up.
+    -- The problem reports nothing new about the file, so it must not undo an earlier decision to give the file up.
     INSERT INTO problems (tenant_id, destination_id, delivery_key, is_about_rows)
     SELECT job.tenant_id, job.destination_id, job.delivery_key, true
     FROM row_batches AS origin
@@ -352,8 +322,7 @@ BEGIN
             batch.built_at IS NOT NULL
             -- If a build broke off, it is unknown which rows it would have found. They are accounted for only if a
             -- later batch has queried the same span of time (from `since` to `covers_until`) and has arrived. That does
-            -- not apply if the query of the active version (`in_force_since`) uses :period_start, which hides older
-            -- rows.
+            -- not apply if the query of the active version uses :period_start, which hides older rows.
             OR EXISTS (
                 SELECT FROM row_batches AS later
                 WHERE record_id = batch.record_id
@@ -380,8 +349,6 @@ CREATE FUNCTION owed_rows_of_piece(batch row_batches)
 RETURNS TABLE (key uuid, why text, needs_person boolean, is_carried boolean)
 LANGUAGE plpgsql STABLE ROWS 10 SET enable_seqscan = off AS $$
 BEGIN
-    -- `returned_at` is set once some of the batch's rows turned out not to have arrived. `was_passed` means that a
-    -- later batch has taken one of its rows, or marked one to be sent again.
     IF batch.returned_at IS NULL AND NOT batch.was_passed AND NOT batch.has_debts THEN
         RETURN;
     END IF;

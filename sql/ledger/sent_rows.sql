@@ -1,33 +1,9 @@
 -- Decides which rows count as sent, and stops a file whose rows must not be sent.
 --
 -- A row counts as sent, and is left out of later files, for as long as a file that contains it may arrive or may have
--- arrived. The ledger is stored in these tables:
--- - `row_records` has one row for each ledger. A ledger belongs to one query of one destination, and is retired once
---   the destination stops using that query or its row key. Its rule `send` is 'once' (each row is sent once), 'changes'
---   (again whenever its values change) or 'all' (every file has all rows).
--- - `row_batches` has the batches. A batch is the rows of one build (kind 'file'), one balance, or one decision by a
---   person to skip rows ('skip') or to send them again ('release'). Each row has a position in its batch.
--- - `row_entries` has one entry for each row that a batch has taken. `key` is a digest of the row key, and `digest` one
---   of the row's values. `is_current` marks the latest entry of a key that still counts as sent. `released_by` is set
---   once a person has decided to send the row again.
--- - `row_files` says which positions of a batch are in which kept file. A kept file is fixed (`is_fixed`) if its job
---   sends exactly that file. Otherwise each attempt builds a new one.
---
--- These columns of a batch say what became of it:
--- - `built_at` is null until the batch has taken its last row. It took `rows_taken` of its query's `rows_read` rows.
--- - `held` has the positions that have arrived or still may. The other rows are owed again. '{[0,)}' means all.
--- - `applied` is the value of `held` that the entries already reflect.
--- - `is_open` means that it is not settled whether its rows have arrived.
--- - `was_passed` means that a later batch has taken one of its rows, or marked one to be sent again.
--- - `revived_at` is when rows that were owed again last turned out to have arrived after all, or possibly so.
---
--- A review (sql/rows/review.sql) recomputes `held` and `is_open` from the batch's jobs, and stores them.
+-- arrived. A review (sql/rows/review.sql) recomputes a batch's `held` and `is_open` from its jobs, and stores them.
 --
 -- The code 'returned' means here that rows did not arrive and are owed again. It is not about a bank's returns.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, which would repeat its function call.
--- Where a function turns sequential scans off, the reason is that PostgreSQL caches its plans. A plan that was made
--- while the tables were small would scan a whole table once for each row.
 
 CREATE FUNCTION jobs_with_batch(batch row_batches) RETURNS TABLE (job export_jobs, positions int4multirange)
 LANGUAGE plpgsql STABLE AS $$
@@ -74,8 +50,8 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 BEGIN
     IF job.status = 'Completed' THEN
         -- After a restore, a job may build its file again, and then find at the partner the file that it had sent in
-        -- the lost time. A person closes it as delivered (`delivery_forgotten`). The file that arrived has other rows
-        -- than the new build, so the rows of the new build do not count as sent.
+        -- the lost time. The job is then closed as delivered. The file that arrived has other rows than the new build,
+        -- so the rows of the new build do not count as sent.
         --
         -- That case shows as a job that never passed cutoff 2, and whose batch began after a loss was accepted, either
         -- for this job or for all jobs.
@@ -249,8 +225,8 @@ BEGIN
         RETURN CASE WHEN send_rule = 'changes' AND batch.was_passed AND EXISTS (
             SELECT FROM row_entries AS entry, entries_of_row(entry.key) AS other
             WHERE entry.batch_id = of_batch AND NOT entry.is_current AND entry.position <@ positions
-              -- `+ 0` keeps the planner from using an index on batch_id. If its statistics do not include the later
-              -- batches yet, it might otherwise read all of them for each row.
+              -- Without `+ 0`, a plan whose statistics do not include the later batches yet might read all of them for
+              -- each row.
               AND other.batch_id + 0 > of_batch AND other.digest IS DISTINCT FROM entry.digest
               AND other.position <@ (SELECT held FROM row_batches WHERE id = other.batch_id)) THEN 'outdated' END;
     ELSIF batch.was_passed AND EXISTS (
@@ -287,10 +263,9 @@ GRANT EXECUTE ON FUNCTION obstacle_of_rows TO waybill_api, waybill_corrector, wa
 CREATE FUNCTION row_conditions(job export_jobs, rules jsonb) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    -- `source_notes` has the latest build's warnings about the source, and `query_checks.fault` a query's error.
     has_notes boolean := EXISTS (SELECT FROM source_notes WHERE destination_id = job.destination_id)
         OR EXISTS (SELECT FROM query_checks WHERE destination_id = job.destination_id AND fault IS NOT NULL);
-    -- The receiver is the account and folder that get the files. A ledger or an approval is valid for only one.
+    -- A ledger or an approval is valid for only one receiver.
     needs_one_receiver boolean := rules ? 'rows' OR rules @> '{"keeping": {"approval": true}}';
     -- These are the versions of the destination that a worker serves without some of the required protection.
     unprotected text[] := ARRAY(SELECT version_digest FROM protection_gaps(job.destination_id) WHERE missing <> '{}');
@@ -299,7 +274,6 @@ BEGIN
     IF NOT (has_notes OR needs_one_receiver OR unprotected <> '{}') THEN
         RETURN NULL;
     END IF;
-    -- `in_force_since` marks the active version.
     SELECT * INTO active
     FROM destination_versions
     WHERE destination_id = job.destination_id AND in_force_since IS NOT NULL;

@@ -1,14 +1,8 @@
--- Decides whether a destination's ledgers (`row_records`) can be trusted, or its jobs must wait for a person.
+-- Decides whether a destination's ledgers can be trusted, or its jobs must wait for a person.
 --
 -- A ledger says which rows the partner has. That may stop being true after a database restore, or when the source, the
--- key or the receiver changes. The receiver is the account and folder to which the destination delivers.
---
--- `known_system` and `known_timeline` identify the PostgreSQL cluster and timeline in which a ledger is known to be
--- complete. After a restore or failover the database has other values, and history_is_known says whether the ledger can
--- still be trusted.
---
--- A retired ledger is not used, and one with send = "all" filters out no rows, so neither makes jobs wait. A
--- destination has a version for each change of its settings, and `in_force_since` marks the active one.
+-- key or the receiver changes. A retired ledger is not used, and one with send = "all" filters out no rows, so neither
+-- makes jobs wait.
 --
 -- history_is_known(NULL, ..., true) is false for a table row whose later changes a restore or failover may have lost.
 -- NULL says that the row is not a job, and the last argument (as_proof) then has no effect.

@@ -1,28 +1,8 @@
 -- Computes the watermark, which tells a query how far back it must read to find every row that is still to be sent.
 --
--- Each ledger (`row_records`) has one watermark for each scope. Here, a scope is a digest of the query's parameters,
--- apart from its period. `watermark` returns the time up to which builds have found the rows, and `delivered_until`
--- moves that back for owed rows. The query gets the result as its parameter :delivered_until.
---
--- These are the columns of `row_batches` that matter here:
--- - `since` is the :delivered_until that the batch's query got. For a balance, `horizon` is the earlier value with
---   which it searched for late rows.
--- - `covers_until` is the value that the watermark takes once the batch has arrived. It is null if the batch must not
---   move the watermark, for example because it did not read the query's whole result.
--- - `began_at` is just before the query's snapshot, and `built_at` is when the batch took its last row.
--- - `held` has the positions of the rows that have arrived or still may, and `applied` is the value of `held` that the
---   owed rows already reflect. `is_open` means that it is not settled whether the rows have arrived.
--- - `has_debts` marks a batch that may have owed rows.
---
--- `row_debts` has the owed rows, each with the first and the latest batch that found it (`batch_id`, `seen_by`). Its
--- `why` is 'late' for a late row, and 'unsure' for a late row that may have been sent already. sent_rows.sql and
--- owed_rows.sql describe these tables in full.
---
--- A purge deletes old entries from a ledger. `purged_until` is the time up to which it has done so, and
--- `scopes_past_purge` has the new scopes that a person has allowed to start at 1970 all the same.
+-- Each ledger has one watermark for each scope. `watermark` returns the time up to which builds have found the rows,
+-- and `delivered_until` moves that back for owed rows. The query gets the result as its parameter :delivered_until.
 
--- Sequential scans are off because PostgreSQL caches the plan. A plan that was made while the tables were small would
--- scan a whole table once for each batch.
 CREATE FUNCTION watermark(of_ledger integer, scope bytea) RETURNS timestamptz
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE

@@ -5,19 +5,8 @@
 -- however old it is by then. The exception is a row marked `needs_decision`, which was already late or may have been
 -- sent since. If that comes back beyond the lookback, a person decides.
 --
--- Withdrawing a row moves it from `row_debts`, the table of owed rows (see owed_rows.sql), to `withdrawn_rows`. A
--- caller that changes these rows must hold the lock on their ledger.
---
--- In both tables, `key` is a digest of the row key, `batch_id` is the batch that found the row first, and `owed_by` has
--- the batches that owe it. In `row_debts`, `seen_by` is the latest batch whose query returned the row, and `carried_by`
--- the batch that has taken it since. `why` is 'due' for a row that goes into the next file, and 'late' for a late row.
--- `balanced_by` is the latest balance that found the row, and is null once a build could have taken it.
---
--- In `row_batches`, `since` is the :delivered_until that the batch's query got, and `horizon` is how far back a balance
--- has read. `has_debts` marks a batch that may have owed rows, and `withdrawn_at` one that has withdrawn rows.
---
--- Where a function turns sequential scans off, the reason is that PostgreSQL caches its plans. A plan that was made
--- while the tables were small would scan a whole table once for each row.
+-- Withdrawing a row moves it from `row_debts` to `withdrawn_rows`. A caller that changes these rows must hold the lock
+-- on their ledger.
 
 CREATE FUNCTION withdraw_rows(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN

@@ -1,9 +1,8 @@
 -- Two running counts that a delivery gets together with its serial number: the number of its file within the day
 -- (`day_serial`), and the total of rows in all earlier files (`rows_before`).
 --
--- Both are stored in `turns`, which has each delivery's position in the delivery order and its serial number.
--- `counted_on` is the date to which `day_serial` belongs. The counts are computed from the previous row that has a
--- serial number, so when a serial number is freed, they are freed with it.
+-- The counts are computed from the previous delivery that has a serial number, so when a serial number is freed, they
+-- are freed with it.
 
 CREATE FUNCTION size_of_delivery(original uuid, OUT files bigint, OUT row_total bigint) LANGUAGE plpgsql STABLE AS $$
 BEGIN

@@ -2,14 +2,7 @@
 -- received, so no number is assigned until a person has confirmed the last one that the partner has.
 --
 -- A counter with `reset` needs a confirmation for each period in which numbers may have been lost, up to
--- `serial_numbers.doubted_until`. `turns` holds each delivery's number. See serials.sql for periods, rounds and
--- `spent_serials`.
---
--- `known_system` and `known_timeline` identify the database in which a row was written. history_is_known is false for
--- them if a restore or failover may have lost commits since.
---
--- history_is_known(NULL, ..., true) is false for a table row whose later changes a restore or failover may have lost.
--- NULL says that the row is not a job, and the last argument (as_proof) then has no effect.
+-- `serial_numbers.doubted_until`. See serials.sql for periods.
 
 CREATE FUNCTION serial_needs_confirmation(destination uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -177,7 +170,7 @@ BEGIN
     UPDATE turns
     SET serial = NULL, released_by = coalesce(released_by, 'the person who freed its serial number')
     WHERE original_job_id = ANY (refused);
-    -- `final_names` reserves file names for deliveries. A name that is `reused` passes to the next delivery anyway.
+    -- A name that is `reused` passes to the next delivery anyway.
     DELETE FROM final_names AS reservation
     USING unnest(refused) AS original, jobs_of_set(original) AS file
     WHERE NOT reservation.reused

@@ -2,13 +2,6 @@
 --
 -- In a destination's rules, `serial.first` is the first number. The rules under `counting` are optional: with `reset`,
 -- numbering starts again in each period (a day, month or year), and with `last`, it wraps around after that number.
---
--- - `serial_numbers` is the destination's counter. Its column `last` is the number that was assigned last, which is not
---   the rule of that name. No number up to `spent_through` may be freed for reuse.
--- - `turns` records the number that each delivery got, and with `reset` also the `day` that its file name shows.
--- - `round` increases whenever numbers may repeat for another reason than a new period, such as a wrap-around.
--- - `spent_serials` has, in `through`, the highest number of a period that must not be reused although no row of
---   `turns` has it.
 
 CREATE FUNCTION time_in_names(job uuid) RETURNS timestamptz
 LANGUAGE sql STABLE

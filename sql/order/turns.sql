@@ -1,13 +1,10 @@
 -- The delivery order of a destination that has the rule `in_order`. It sends one delivery at a time, oldest first, and
 -- a later delivery never passes one that is not settled.
 --
--- A delivery gets a row in `turns` when it is first claimed. This row, its "turn", holds its position in the delivery
--- order and its serial number. The delivery with the highest position blocks later ones until it is delivered, or until
--- a person lets them pass, which is recorded in `released_by`.
+-- A delivery gets its position, or "turn", when it is first claimed. The delivery with the highest position blocks
+-- later ones until it is delivered, or until a person lets them pass.
 --
--- A delivery is identified by its original job, to which `replaces_job_id` of a replacement refers. A member, which
--- sends one file of a set, has `member_of`. A resend, which sends a delivered file again, has `resends`. serials.sql
--- explains the columns for serial numbers.
+-- A delivery is identified by its original job.
 
 CREATE FUNCTION job_blocking_order(destination uuid) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN

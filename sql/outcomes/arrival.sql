@@ -3,13 +3,6 @@
 --
 -- The main proof is the publish fence (`publish_intended_at`), which an attempt must commit before it publishes. A job
 -- without it has not published, unless a restore has lost that commit.
---
--- `known_system` and `known_timeline` identify the database in which a row was written. history_is_known is false for
--- them if a restore or failover may have lost commits since.
---
--- `export_attempt_events` is the history of each attempt. An event's `detail` lists the partner's acknowledgments that
--- were found, and each of them `says` received, accepted or refused. `job_answers` has the combined result of the
--- partner's answers about a job.
 
 CREATE FUNCTION arrival_of(job export_jobs, OUT arrival text, OUT reason text) LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -82,8 +75,7 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 DECLARE
     answers job_answers := (SELECT one FROM job_answers AS one WHERE job_id = job.id);
 BEGIN
-    -- An answer that decides anything takes priority over acknowledgments. `is_disputed` means that the partner has
-    -- also accepted some or all of the file.
+    -- An answer that decides anything takes priority over acknowledgments.
     IF answers.result IN ('accepted', 'partly_accepted', 'refused') THEN
         RETURN answers.result = 'refused' AND NOT answers.is_disputed;
     END IF;

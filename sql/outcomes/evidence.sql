@@ -1,8 +1,6 @@
 -- Evidence that Waybill finds on the partner's server. It settles a job's outcome only if it cannot be about another
 -- job.
 --
--- `looks` schedules the later checks of the partner's server for a job, and `last_found` is what the latest one saw.
---
 -- Another job of the same delivery is the original or a replacement, which may have sent a file with the same name.
 
 CREATE FUNCTION evidence_is_unambiguous(job export_jobs, evidence_kind text) RETURNS boolean

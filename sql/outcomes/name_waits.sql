@@ -1,7 +1,5 @@
 -- Some destinations use the same file name for every delivery, so a job must wait until the partner has collected the
--- previous file. `name_waits` is the queue of jobs that wait for a name. The delivery that was due first gets it first.
---
--- `final_names` has the delivery that holds each name (see names.sql).
+-- previous file. The delivery that was due first gets the name first. names.sql reserves the names.
 
 CREATE FUNCTION job_ahead_for_name(job export_jobs, final_name text) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 BEGIN

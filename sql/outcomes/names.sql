@@ -1,10 +1,5 @@
 -- Reservations of file names on the partner's server. A final name belongs to one delivery at a time, and passes to
 -- another only if the contracts say that names are reused.
---
--- `final_names` has the delivery that holds each name at present, and `final_name_uses` has every job that was ever
--- authorized to send under it. `folded_name` is the last part of the path, with letter case folded.
---
--- `final_names.reused` says that the holder's contract allowed names to be reused when it reserved the name.
 
 CREATE FUNCTION name_spaces_overlap(one text, other text) RETURNS boolean LANGUAGE sql IMMUTABLE
     RETURN one = other OR one = split_part(other, '@', -1) OR other = split_part(one, '@', -1);

@@ -1,12 +1,10 @@
 -- Reports deliveries that miss their deadline, and expected files for which nobody created a job.
 --
--- A destination can declare when it expects files (`[destination.expected]`). Its row in `expected_files` describes the
--- next one: it is due at `due_at`, and a job that starts after `counts_from` counts as that file. Such a job gets the
--- due time as its deadline. If there is no job by then, a problem without a delivery key is opened.
+-- A destination can declare when it expects files (`[destination.expected]`). A job that starts in time to count as the
+-- next one gets the due time as its deadline. If there is no job by then, a problem without a delivery key is opened.
 --
 -- A job starts at its scheduled time (`occurrence`), or else when it is created or at the later time that was requested
--- (`not_before`). `deliveries.deadline_missed` is null until the deadline has passed and been checked. The hosts call
--- these functions regularly, and compute the due times.
+-- (`not_before`). The hosts call these functions regularly, and compute the due times.
 
 CREATE FUNCTION report_missed_deadlines() RETURNS SETOF uuid
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
@@ -23,7 +21,6 @@ BEGIN
         FOR NO KEY UPDATE SKIP LOCKED
     LOOP
         -- The deadline is missed if the delivery is still owed, or if its file or one of its pieces was published late.
-        -- `publish_intended_at` is the time of the publish fence, and `last_piece` is set for a run.
         UPDATE deliveries AS delivery
         SET deadline_missed = is_owed(delivery)
             OR EXISTS (
@@ -66,7 +63,7 @@ BEGIN
         DELETE FROM expected_files WHERE destination_id = destination;
         RETURN;
     END IF;
-    -- No file is due at or before `since`. Clearing `due_at` makes a host compute the next due time.
+    -- Clearing `due_at` makes a host compute the next due time.
     INSERT INTO expected_files AS stored (destination_id, definition)
     VALUES (destination, new_definition)
     ON CONFLICT (destination_id) DO UPDATE
@@ -148,7 +145,6 @@ BEGIN
     PERFORM give_deadline(destination_id, key, due_at)
     FROM expected_files, expected_delivery(destination_id, counts_from, due_at, due_at) AS key
     WHERE key IS NOT NULL;
-    -- A missing file's problem has the span in which a job counts as that file, from `counts_from` to `counts_until`.
     FOR missing IN
         SELECT problems.*, key
         FROM problems, expected_delivery(destination_id, counts_from, counts_until, due_at) AS key

@@ -6,16 +6,9 @@
 -- - An incident with a tenant groups that tenant's problems with the same cause.
 -- - An incident whose tenant is null groups the findings of one check.
 -- - A joint incident has the nil UUID as its tenant. It combines the incidents of several tenants with the same cause,
---   which are its parts and name it in `joint_id`.
+--   which are its parts.
 --
--- To announce an incident is to write its event, and queue that for the subscribed channels. The table `webhooks` has
--- all channels. Those for mail and chat have the kind 'notify'.
---
--- In `incidents`, `announced` is null while an incident is still collecting problems or findings, and afterwards holds
--- the summary that was announced. `cause` is the grouping key: a message without its names and numbers, or the name of
--- a check. `why` is the text for people, and `grown_at` is when the incident last gained a problem.
--- `problems.incidents` lists the incidents that cannot end before that problem does. A finding is identified by its
--- `check_name` and `subject`, and its text is in `finding`.
+-- To announce an incident is to write its event, and queue that for the subscribed channels.
 
 CREATE FUNCTION lock_incidents() RETURNS void
 LANGUAGE sql AS $$

@@ -1,14 +1,11 @@
 -- Tracks files for which the partner's answer is long overdue.
 --
 -- An overdue answer needs attention until it arrives. During the first week, the view `answer_concerns` finds it by its
--- due time. Older ones are marked, so that a status request need not read a destination's whole history.
---
--- The mark is `quotes.is_overdue`. That table has the identifiers by which an answer can name a job, and the mark is on
--- the row for the job's delivery key. `answer_folders.overdue_noted_until` says up to which due time the marks are set.
+-- due time. Older ones are marked (`quotes.is_overdue`), so that a status request need not read a destination's whole
+-- history.
 --
 -- `answer_waits` returns a row for each sent file and reader. The answer is due a `period` after `sent_at`, and
 -- `began_at` is when Waybill began to fetch answers for that reader. Files that were sent earlier are never marked.
--- `quotes.authorized_at` is when a job passed cutoff 2.
 
 CREATE FUNCTION answer_due_at(destination uuid, of_job uuid) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
 BEGIN

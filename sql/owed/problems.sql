@@ -1,9 +1,7 @@
 -- Closes and dismisses problems.
 --
--- A row of `problems` tracks a delivery that needs attention. It stays open until the delivery is no longer owed, or a
--- person dismisses it, which means to give the delivery up. sql/triggers/problems.sql opens problems, and incidents.sql
--- announces them, by writing an event. `why` is null until a problem has been announced, and `raised_at` is when
--- something last went wrong. `is_about_rows` marks a problem that concerns only owed rows.
+-- A problem stays open until the delivery is no longer owed, or a person dismisses it, which means to give the delivery
+-- up. sql/triggers/problems.sql opens problems, and incidents.sql announces them, by writing an event.
 --
 -- The view `open_problems` adds each delivery's present state, which sql/states/codes.sql explains. The files of a set
 -- share one problem, under the set's delivery key, which `main_delivery_key` returns.

@@ -4,9 +4,8 @@
 -- when the person saw it. It ends early once the finding affects another job or other rows, so that it cannot hide new
 -- harm.
 --
--- A finding is one result of a check of `waybill doctor`. It is identified by `check_name` and `subject`, and
--- docs/guides/operation/monitoring.md lists the checks. `acknowledged_at` is when the person snoozed it. A job is due
--- from when it is created, or from its `not_before` if that is later.
+-- A finding is one result of a check of `waybill doctor`. docs/guides/operation/monitoring.md lists the checks. A job
+-- is due from when it is created, or from its `not_before` if that is later.
 
 CREATE VIEW active_snoozes AS
 SELECT check_name, subject, until, acknowledged_by, reason

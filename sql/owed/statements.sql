@@ -4,17 +4,8 @@
 -- counts each delivery key once, and keeps resends (files that were repeated on purpose) and unknown outcomes apart
 -- from what was delivered.
 --
--- `delivery_forgotten` marks a job whose delivery was lost in a restore, and that a person then closed as delivered.
--- `row_records` has the ledgers, which store the amounts of rows until a purge removes them.
---
 -- A set is sent by its own job and its members (`member_of`), and `main_delivery_key` returns the set's delivery key
--- for all of them. A run that has `completed_by_pieces` sent no file itself, so only its pieces count. `job_answers`
--- sums up the partner's answers about a job. Its `result` is 'received' (nothing is decided yet), 'accepted',
--- 'partly_accepted' or 'refused', and `is_disputed` means that the partner has both refused the file and accepted some
--- of it.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, where its expressions would be computed
--- again for each use.
+-- for all of them. A run that has `completed_by_pieces` sent no file itself, so only its pieces count.
 
 CREATE FUNCTION time_of_sending(job export_jobs) RETURNS timestamptz LANGUAGE sql IMMUTABLE
     RETURN coalesce((job).publish_intended_at, (job).delivery_authorized_at, (job).created_at);
@@ -24,7 +15,7 @@ COMMENT ON FUNCTION time_of_sending IS
 GRANT EXECUTE ON FUNCTION time_of_sending TO PUBLIC;
 
 -- PostgreSQL inlines this function into its caller, so one plan serves all lines of a statement. The caller must turn
--- sequential scans off, as `sums_of` explains.
+-- sequential scans off.
 CREATE FUNCTION totals_of(senders export_jobs[]) RETURNS TABLE (totals jsonb) LANGUAGE sql STABLE AS $$
     SELECT to_jsonb(counted) || jsonb_build_object(
         'job', coalesce((last_job).member_of, (last_job).id),

@@ -3,11 +3,6 @@
 --
 -- After its build, a run first records how many pieces it has (plan_pieces), and then creates them a few at a time
 -- (add_pieces). If it is interrupted, the rows of the missing pieces are due again at its next build.
---
--- A row's `position` is its place in its batch, from 0. `row_batches.held` is the set of positions whose rows have
--- arrived or still may, and the range [0,) stands for all of them. In `deliveries`, a run has `last_piece`, the highest
--- number given to a piece, `planned_pieces`, how many pieces it should have, and `pieces_built_at`, the start of the
--- build that last planned some.
 
 -- Two builds at once would each take some of the due rows, so the lines of one order could end up in two pieces. A job
 -- builds unless it has a fixed kept file, as every piece does. A build whose host has died counts until recovery has
@@ -20,7 +15,6 @@ BEGIN
            SELECT FROM public.export_jobs AS other
            WHERE destination_id = job.destination_id
              AND status = 'Running'
-             -- Unlike EXISTS, a scalar subquery cannot become a join, so each job is looked up in the index.
              AND (SELECT true FROM public.kept_files WHERE job_id = other.id AND is_fixed) IS NULL
        );
 END $$;
@@ -77,7 +71,6 @@ BEGIN
         RETURN 'RowsMovedOn';
     ELSIF EXISTS (
         SELECT FROM unnest(keys) AS key
-        -- Unlike EXISTS, a scalar subquery cannot become a join, so each key is looked up in the index.
         WHERE (SELECT true FROM deliveries WHERE tenant_id = this_job.tenant_id AND delivery_key = key)
     ) THEN
         RETURN 'KeyTaken';
@@ -120,7 +113,6 @@ LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     keys uuid[];
 BEGIN
-    -- `row_entries` has the ledger's rows, and `row_amounts` and `row_labels` have their amounts and labels.
     -- width_bucket returns the index of the last start that is not above the position, which selects the row's piece.
     WITH moved AS (
         UPDATE row_entries
@@ -144,13 +136,11 @@ BEGIN
     SET batch_id = piece_batches[width_bucket(position, starts)],
         position = position - starts[width_bucket(position, starts)]
     WHERE batch_id = run_batch AND position >= starts[1] AND position < until;
-    -- `row_debts` has the owed rows, and `carried_by` is the batch that is delivering each of them.
     IF EXISTS (SELECT FROM row_debts WHERE carried_by = run_batch) THEN
         UPDATE row_debts
         SET carried_by = piece_batches[width_bucket(position, starts)],
             position = position - starts[width_bucket(position, starts)]
-        -- The + 0 keeps PostgreSQL from using the index on `carried_by`, which would read all owed rows of the run for
-        -- each call.
+        -- Without `+ 0`, the index on `carried_by` would be used to read all owed rows of the run for each call.
         WHERE key = ANY (keys) AND carried_by + 0 = run_batch;
     END IF;
     -- The pieces' batches have their own counts of rows taken and dropped.
@@ -160,15 +150,12 @@ COMMENT ON FUNCTION divide_batch IS
     'Moves consecutive rows of run_batch to piece_batches. piece_batches[i] gets the rows from position starts[i] up '
     'to the next start, and the last one those up to until, which is excluded. Positions in each new batch begin at 0.';
 
--- Sequential scans are off, because the tables grow while a run calls this, and a cached plan must not assume that they
--- are small.
 CREATE FUNCTION add_pieces(of_job uuid, attempt uuid, pieces jsonb, keep_for interval) RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     obstacle text := obstacle_to_pieces(of_job, attempt);
     this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
-    -- Pieces inherit the run's `not_after`, unless a person has retried the run. `standing_order_id` marks an automatic
-    -- retry.
+    -- Pieces inherit the run's `not_after`, unless a person has retried the run.
     send_until timestamptz := (
         SELECT not_after
         FROM deliveries
@@ -187,7 +174,7 @@ BEGIN
     IF obstacle IS NOT NULL THEN
         RETURN obstacle;
     END IF;
-    -- Lock the destination's ledgers (`row_records`), so that the rows cannot change between the check and the move.
+    -- Lock the destination's ledgers, so that the rows cannot change between the check and the move.
     PERFORM FROM row_records
     WHERE destination_id = this_job.destination_id AND retired_at IS NULL
     ORDER BY id
@@ -239,13 +226,12 @@ BEGIN
             piece.job, piece.upload_id, piece.clear_upload_id, piece.name, piece.row_count, piece.is_encrypted, true,
             keep_for, false, piece.serial
         );
-        -- `turns` records the piece's serial number and its running counts (see sql/order/).
         INSERT INTO turns (original_job_id, destination_id, serial, round, counted_on, day_serial, rows_before)
         SELECT piece.job, destination_id, piece.serial, round, counts.*
         FROM serial_numbers, next_counts(destination_id, time_in_names(of_job), piece.serial) AS counts
         WHERE destination_id = this_job.destination_id AND piece.serial IS NOT NULL;
-        -- The piece's batch copies the facts of the build. With `counts_debts`, its rows are owed again if the file
-        -- does not arrive. `has_debts` says that it may have owed rows already, because the builder has dropped some.
+        -- The piece's batch copies the facts of the build. Its rows are owed again if the file does not arrive, and it
+        -- needs attention if the builder has dropped some.
         INSERT INTO row_batches (
             record_id, kind, job_id, attempt_id, send, began_at, built_at, scope_digest, since, counts_debts,
             period_end, source_time, rows_read, rows_taken, rows_dropped, has_debts, latest_creation

@@ -5,8 +5,7 @@
 -- for a temporary reason, such as a busy API. Its rows are owed again, and the run builds again to put them into new
 -- pieces. A piece is 'unsent' if it has ended without being sent, because it was given up, replaced or too late.
 --
--- A run is identified by its original job, to which `piece_of` of its pieces refers. creation.sql explains the run's
--- columns of `deliveries`. Each piece has its own batch in the ledger (`row_batches`), whose rows are in `row_entries`.
+-- A run is identified by its original job. Each piece has its own batch in the ledger.
 
 CREATE FUNCTION undelivered_pieces(run uuid) RETURNS TABLE (original uuid, standing text, ended_at timestamptz)
 LANGUAGE plpgsql STABLE AS $$
@@ -67,7 +66,6 @@ BEGIN
     -- - is_due: a piece was postponed after the last build, and has rows that a new build can take.
     -- - lacks_rows: some of the run's rows have not been sent. Either a piece is unsent, or a postponed piece has rows
     --   that are still owed, or that are in no file, for example because they were written off.
-    -- OFFSET 0 keeps PostgreSQL from merging a subquery into a join, so that it stays an index lookup for each row.
     SELECT bool_or(standing IN ('failed', 'unknown')) AS is_open, bool_or(is_carried) AS is_carried,
            bool_or(is_due AND ended_at > delivery.pieces_built_at) AS is_due,
            bool_or(
@@ -238,8 +236,6 @@ DECLARE
     pieces jsonb;
 BEGIN
     SELECT of_delivery.state, of_delivery.job INTO state, job FROM delivery_state(tenant, key) AS of_delivery;
-    -- `unread_results` has the delivered jobs whose import may have failed, because the API's result is missing or
-    -- unreadable, or says that the import failed halfway.
     IF state = 'delivered'
        AND EXISTS (
            SELECT FROM unread_results

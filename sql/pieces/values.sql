@@ -26,13 +26,10 @@ BEGIN
         SELECT job, piece_value AS value
         FROM export_jobs AS job,
              LATERAL (
-                 -- OFFSET 0 keeps PostgreSQL from merging a subquery into a join, so that it stays an index lookup for
-                 -- each row.
                  SELECT piece_value FROM deliveries WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key
                  OFFSET 0
              ) AS delivery
-        -- `answer_parts` links an answer to the jobs that it is about. Besides a piece, its resend or replacement can
-        -- have a value.
+        -- Besides a piece, its resend or replacement can have a value.
         WHERE id = ANY (ids || ARRAY(SELECT job_id FROM answer_parts WHERE answer_id = ANY (ids)))
           AND coalesce(piece_of, resends, replaces_job_id) IS NOT NULL
           AND tenant_id <> ALL (except_tenants)

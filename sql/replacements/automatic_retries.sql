@@ -1,13 +1,5 @@
 -- Automatic retries. A person can decide in advance that a destination's failed deliveries are retried a number of
 -- times. A delivery is retried automatically only if it provably was not sent, and nobody has canceled it.
---
--- `standing_orders` stores these decisions, and is append-only. A destination's newest row is its active setting.
--- `times` is the most retries for one delivery, and 0 turns them off. A replacement that an automatic retry created has
--- `standing_order_id`.
---
--- A setting's `known_system` and `known_timeline` identify the database in which it was made, and change with a
--- restore. `turns.released_by` is set if a person has let later deliveries pass a delivery in the delivery order, after
--- which it cannot be retried.
 
 CREATE FUNCTION was_canceled(job export_jobs) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

@@ -2,8 +2,7 @@
 -- which file the retry sends. Where a destination reuses a file name, they also keep a retry from overwriting a newer
 -- file with an older one.
 --
--- Of two deliveries, the newer is the one that was first due later (first_due). `final_name_uses` records the name
--- under which each job was authorized to send. `standing_order_id` marks a replacement that an automatic retry created.
+-- Of two deliveries, the newer is the one that was first due later (first_due).
 
 CREATE FUNCTION newer_delivery(this_job export_jobs) RETURNS TABLE (newer_job uuid, arrived boolean)
 LANGUAGE plpgsql STABLE AS $$
@@ -127,8 +126,7 @@ BEGIN
              kept.waits_because;
     END IF;
     IF kept.job_id IS NOT NULL THEN
-        -- Copy the kept file to the replacement, which must send exactly that file (`is_fixed`). `built_by` names the
-        -- builder that made it.
+        -- Copy the kept file to the replacement, which must send exactly that file (`is_fixed`).
         NEW.built_by := (SELECT built_by FROM export_jobs WHERE id = kept.job_id);
         SELECT NEW.id, true INTO kept.job_id, kept.is_fixed;
         INSERT INTO kept_files SELECT kept.*;

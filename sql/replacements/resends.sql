@@ -1,5 +1,5 @@
 -- A resend sends a delivered file again, at a person's request. It is a new delivery with its own key, and has the same
--- bytes as the kept file of the first one. `export_jobs.resends` refers to the original job of that first delivery.
+-- bytes as the kept file of the first one.
 --
 -- A resend of a set is a set too, with a member job for each file but the last (see sql/sets/members.sql).
 
@@ -39,7 +39,7 @@ BEGIN
         FROM unnest(sent) AS one
     );
     -- A member counts as delivered if a restore has lost the attempts of its set, and a person has closed the set as
-    -- delivered (`delivery_forgotten`).
+    -- delivered.
     SELECT 'NotDelivered', id
     INTO outcome, about
     FROM unnest(sent) AS one
@@ -67,8 +67,7 @@ BEGIN
     IF FOUND THEN
         RETURN;
     END IF;
-    -- `row_files` says which of the ledger's rows are in a file. A resend must not repeat an older version of a row.
-    -- The argument true (is_resend) asks for that check.
+    -- A resend must not repeat an older version of a row. The argument true (is_resend) asks for that check.
     SELECT 'Outdated', one.id INTO outcome, about
     FROM unnest(sent) AS one JOIN kept_files AS kept ON kept.job_id = one.id JOIN row_files USING (upload_id)
     WHERE obstacle_of_rows(batch_id, positions, true) = 'outdated' LIMIT 1;
@@ -87,7 +86,7 @@ BEGIN
     END IF;
     key := first_job.delivery_key || '/resend-'
         || (SELECT count(*) + 1 FROM export_jobs WHERE resends = first_job.id AND replaces_job_id IS NULL);
-    -- `partner_key` is the key that file names and acknowledgments show, which remains that of the first delivery.
+    -- File names and acknowledgments still show the key of the first delivery.
     INSERT INTO deliveries (tenant_id, delivery_key, original_job_id, partner_key, resend_reason, piece_value)
     SELECT tenant_id, key, new_job, coalesce(partner_key, delivery_key), reason, piece_value
     FROM deliveries WHERE tenant_id = first_job.tenant_id AND delivery_key = first_job.delivery_key;
@@ -112,8 +111,8 @@ BEGIN
             END,
             upload_id, clear_upload_id, CASE WHEN cardinality(sent) = 1 THEN coalesce(other_name, name) ELSE name END,
             member, part, row_count, serial, is_encrypted, true, keep, built_at, kept.needs_second_person,
-            -- `rows_upload_id` has the rows that an approver sees. The last file of a set has those of the whole set,
-            -- which would be misleading if that file is resent alone.
+            -- The last file of a set has the approver's rows for the whole set, which would be misleading if that file
+            -- is resent alone.
             CASE WHEN cardinality(sent) > 1 OR set_of(sent[place]) IS NULL THEN rows_upload_id END
         FROM kept_files AS kept
         WHERE job_id = sent[place].id;

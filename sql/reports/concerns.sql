@@ -8,9 +8,7 @@
 -- about the last serial number, 'standing_order_held' about an automatic retry, and 'rows_held' about a ledger
 -- (`row_records`).
 --
--- `why` is an optional detail, either a text or a code that host/operations/src/owed/open_concerns.rs turns into one. A
--- retired destination is one that a person has taken out of use. A retired ledger (`retired_at`) is one whose query or
--- row key is not used any more, and a ledger with send = "all" filters out no rows.
+-- `why` is an optional detail, either a text or a code that host/operations/src/owed/open_concerns.rs turns into one.
 
 -- Each branch must let the planner push a condition on destination_id down to its first table, so that one tenant's
 -- concerns can be read without evaluating all other destinations. An OFFSET, or a function that covers all
@@ -106,7 +104,7 @@ WHERE retired_at IS NULL
       LIMIT 1
   )
 UNION ALL
--- A check has shown that a query cannot run. `is_certain` is false if its database merely could not be reached.
+-- A check has shown that a query cannot run.
 SELECT 'query_fails', destination_id, NULL, 'next_file', fault, NULL
 FROM query_errors()
 WHERE is_certain AND (SELECT enabled FROM destinations WHERE id = destination_id)
@@ -209,7 +207,6 @@ BEGIN
                     AND successor.last_used_at > token.last_used_at
               )
         ),
-        -- `webhooks` has all notification channels, including mail. One without `types` subscribes to nothing.
         'refused_recipients', ARRAY(
             SELECT jsonb_build_object('address', key, 'channel', name, 'reply', value)
             FROM webhooks, jsonb_each_text(refused_recipients)
@@ -254,8 +251,7 @@ BEGIN
                  ) AS jobs
             ORDER BY name
         ),
-        -- `outbox_claims` has the sending status of each outbox entry. Its channel is the broker, which carries the
-        -- wake-ups of jobs, or a notification channel. `dead` counts the entries that were given up.
+        -- `dead` counts the entries that were given up.
         'channels', ARRAY(
             SELECT to_jsonb(live) || jsonb_build_object(
                 'name', known.name,
@@ -307,7 +303,6 @@ COMMENT ON FUNCTION installation_health IS
 GRANT EXECUTE ON FUNCTION installation_health TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
 
 CREATE VIEW awaited_confirmations AS
--- `standing_orders` has the settings for automatic retries.
 SELECT 'standing_order_held'::text AS kind, id AS destination_id, NULL::uuid AS job_id,
        'automatic retry'::text AS subject
 FROM destinations
@@ -352,8 +347,7 @@ SELECT 'name_taken' AS kind, job.destination_id, job.id AS job_id, main_delivery
 FROM name_waits AS wait
 JOIN export_jobs AS job ON job.id = wait.job_id
 JOIN destinations ON destinations.id = job.destination_id
--- `file` describes the file that occupies the name, and is null if the job waits only for other jobs. A later attempt
--- makes that observation void.
+-- A job that waits only for other jobs is left out, and so is one that was claimed again after it saw the file.
 WHERE job.status = 'Queued'
   AND enabled
   AND file IS NOT NULL

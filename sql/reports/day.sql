@@ -1,14 +1,9 @@
 -- Lists the deliveries that are due in a span of time, such as a day, each with its state.
 --
--- In `export_jobs`, `occurrence` is the time of the scheduled run that created a job, and `not_before` is the earliest
--- start that was requested for it. Replacements, the members of a set (`member_of`) and pieces (`piece_of`) are not
--- listed separately. `completed_by_pieces` marks a job that was divided into pieces, all of which have arrived.
+-- Replacements, the members of a set (`member_of`) and pieces (`piece_of`) are not listed separately.
 --
 -- An expected file is one that a destination's settings say must be delivered by a certain time. sql/states/codes.sql
 -- explains the states.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays one index lookup for each
--- outer row. `(SELECT true ...) IS NULL` is a NOT EXISTS that stays such a lookup too.
 
 CREATE FUNCTION files_due(tenants uuid[], wanted uuid[], since timestamptz, before timestamptz)
 RETURNS TABLE (

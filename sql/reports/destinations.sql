@@ -4,15 +4,7 @@
 -- and that its files are answered. host/rules/src/status/ decides from these facts whether one is violated, and
 -- `DestinationFacts` there describes them.
 --
--- `row_records` has the ledgers. One is unused if it has `retired_at`, and filters out no rows if its `send` is 'all'.
--- `row_debts` has the owed rows, each with the latest batch that found it (`seen_by`) and the batch that has taken it
--- since (`carried_by`). A batch in `row_batches` may have owed rows if it has `has_debts`, is not settled (`is_open`),
--- or has a change that is not yet applied to its rows (`held <> applied`). `returned_at` is when its rows last became
--- owed again. sql/ledger/ describes these tables in full.
---
--- A contract with small = "skip" ends a job without a file if its export is too small, which `small_exports.skip`
--- records. `looks` has the later checks of the partner's server, and `in_force_since` marks a destination's active
--- version. The parameter `wanted` has the ids of destinations.
+-- The parameter `wanted` has the ids of destinations.
 
 CREATE FUNCTION rows_awaiting_file(destination uuid) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -62,7 +54,7 @@ BEGIN
                   AND NOT EXISTS (SELECT FROM jsonb_each_text(selected.scope) WHERE value <> job.scope ->> key)),
             'backlogs', coalesce(latest.backlogs, '{}'))), '[]')
         FROM waiting, LATERAL (
-            -- The last two delivered files of this scope. `rows_left` counts the due rows that a file did not take.
+            -- The last two delivered files of this scope.
             SELECT array_agg(job_id ORDER BY id DESC) AS jobs, max(id) FILTER (WHERE rows_taken > 0) AS batch,
                    array_agg(CASE WHEN rows_taken >= max_rows THEN rows_left ELSE 0 END ORDER BY id DESC) AS backlogs
             FROM (SELECT * FROM row_batches AS file

@@ -1,15 +1,8 @@
 -- Gathers the facts from which policy decides whether a job may run. Policy is in Rust (host/rules/src/policy/), and
 -- this file decides nothing.
 --
--- `turns` has each delivery's position in the delivery order and its serial number. Its `released_by` names the person
--- who let later jobs pass, and `job_blocking_order` returns the job at the head of that order. `standing_order_id`
--- marks a replacement that an automatic retry has created. A kept file is a built file that is stored, for example
--- for an approval or a resend.
---
 -- The "conditions" of a job are these facts, and `Conditions` in host/rules/src/policy/conditions.rs describes each
--- key. A set is sent by its own job and its members (`member_of`), one for each further file. A resend is a job that
--- repeats the file of the job in its `resends`. A destination has a version for each change of its settings.
--- `in_force_since` marks the active one, and `served_versions` says which ones the hosts have loaded.
+-- key.
 
 CREATE FUNCTION job_conditions(job export_jobs) RETURNS jsonb
 LANGUAGE plpgsql STABLE AS $$
@@ -28,7 +21,6 @@ BEGIN
                 'is_asked_to_wait', destination.asked_wait_until > clock_timestamp(),
                 'rows', job.row_count,
                 'piece_of', job.piece_of,
-                -- `last_piece` is set for a run, and `upload_id` for a delivery of a finished file that was uploaded.
                 'pieces', CASE WHEN delivery.last_piece IS NOT NULL THEN public.describe_pieces(job) END,
                 'upload', public.describe_upload(delivery.upload_id),
                 -- The rules for kept files and approvals. Those of a destination from which the job was moved
@@ -204,7 +196,7 @@ BEGIN
                             'delivery_key', (job).delivery_key,
                             'status', (job).status,
                             'failure_reason', (job).failure_reason,
-                            -- A person closed this job as delivered after a restore.
+                            -- The job was recorded as delivered after a restore, without its publish.
                             'is_forgotten', (job).delivery_forgotten,
                             'reference', public.reference_of(job),
                             'kept', public.describe_kept_file((job).id)

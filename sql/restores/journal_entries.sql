@@ -5,10 +5,8 @@
 -- A journal may be read by a later release. When a column is added to one of the copied tables, restoring.sql must
 -- therefore supply a value for entries that lack it.
 --
--- `row_records` has the ledgers, and a batch (`row_batches`) is the rows that one build took from one query. A row's
--- position is its number within the batch. A batch is copied in chunks of 16,384 positions (`position >> 14`), each as
--- a journal line of its own, called a "part". `OFFSET 0` keeps the planner from turning a lookup by id into a join that
--- may scan the table.
+-- A batch of a ledger is copied in chunks of 16,384 positions (`position >> 14`), each as a journal line of its own,
+-- called a "part".
 
 CREATE FUNCTION journal_row_parts(of_job uuid) RETURNS TABLE (part text, batch bigint, chunk integer)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -109,8 +107,7 @@ BEGIN
             WHERE job_id = job.id AND attempt_id = job.attempt_id
             ORDER BY id
         ),
-        -- These are the API requests that created the job, so that a client who repeats one gets the same job. The
-        -- column `answer` is the stored response.
+        -- These are the API requests that created the job, so that a client who repeats one gets the same job.
         'requests', ARRAY(
             SELECT one
             FROM idempotency_keys AS one
@@ -119,9 +116,7 @@ BEGIN
         ),
         -- The final name that the job has reserved on the partner's server.
         'name', (SELECT one FROM final_name_uses AS one WHERE job_id = job.id),
-        -- `turns` has the delivery's position in the delivery order, and its serial number.
         'turn', (SELECT one FROM turns AS one WHERE original_job_id = job.id),
-        -- The digest of the builder's input, with which the setting `same_content` detects a repeated file.
         'content', (SELECT one FROM content_digests AS one WHERE job_id = job.id),
         'reference', (
             SELECT reference
@@ -136,8 +131,7 @@ BEGIN
             )
         );
     END IF;
-    -- `occurrence` is the time of the schedule's run that created the job. A replacement may belong to a schedule too.
-    -- `chain` identifies the schedule across renames, and `restore_period` reads these keys.
+    -- A replacement may belong to a schedule too. `restore_period` reads these keys.
     IF job.occurrence IS NOT NULL OR job.replaces_job_id IS NOT NULL THEN
         job_json := job_json || coalesce(
             (
@@ -160,8 +154,6 @@ BEGIN
             '{}'
         );
     END IF;
-    -- `uploads` describes stored files: the one that a client uploaded, the kept file, its unencrypted copy, and the
-    -- first rows for an approver. `member_sizes` has the number of rows in each file of a set.
     IF coalesce(kept.upload_id, delivery.upload_id) IS NOT NULL THEN
         job_json := job_json || jsonb_build_object(
             'kept', kept,

@@ -2,18 +2,12 @@
 -- database has lost into `journal_lines`, where they count as evidence of what was sent. recovery.sql restores the
 -- deliveries from there.
 --
--- A line's `part` says which kind it is:
--- - `publish` is a copy of a job at its publish fence, whose time is `fenced_at`. journal_entries.sql has its keys.
--- - `outcome` says how that attempt ended.
--- - `rows ...` is a chunk of the ledger's entries for that file.
--- - `request` is an entry of the audit log, such as a person's cancellation of a job (see lost_requests.sql).
--- - `witness` names a publish fence that the host saw committed, without a copy of the job. It can show that a publish
---   was lost, but cannot restore it.
+-- journal_entries.sql has the keys of a `publish` line, and lost_requests.sql deals with `request` lines. A journal
+-- also has `witness` lines, which name a publish fence that the host saw committed, without a copy of the job. Such a
+-- line can show that a publish was lost, but cannot restore it.
 --
--- `journal_lines.is_returned` means that the line has been restored. `journals` lists the known journals. Its
--- `handed_in_under` and `handed_in_up_to` say in which database history, and up to which point, each was imported. A
--- "history" is the database's system identifier and timeline, which change with a restore or failover. An "acceptance"
--- is a row of `accepted_losses`, and ends recovery mode if it is for all jobs (`job_id` is null).
+-- A "history" is the database's system identifier and timeline, which change with a restore or failover. An
+-- "acceptance" of the loss ends recovery mode if it is for all jobs.
 
 CREATE FUNCTION last_acceptance() RETURNS timestamptz LANGUAGE sql STABLE
     RETURN (SELECT coalesce(max(recorded_at), '-infinity') FROM accepted_losses WHERE job_id IS NULL);
@@ -57,8 +51,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         FROM unnest(jobs, attempts, line_times) AS one (job, attempt, line_time)
         WHERE line_time > (SELECT last_acceptance())
           -- A `request` line is not lost if the audit log still has its entry. In place of an attempt, such a line has
-          -- a `request_line_id`, whose first eight bytes are the id of that entry. `OFFSET 0` keeps this a lookup for
-          -- each line, where the planner might otherwise scan the audit log.
+          -- a `request_line_id`, whose first eight bytes are the id of that entry.
           AND NOT EXISTS (
               SELECT FROM audit
               WHERE id = ('x' || encode(uuid_send(attempt), 'hex'))::bit(64)::bigint AND recorded_at = line_time
@@ -163,8 +156,6 @@ GRANT EXECUTE ON FUNCTION journaled_deliveries TO waybill_corrector;
 CREATE FUNCTION answers_about_lost_files(destination uuid) RETURNS SETOF text LANGUAGE sql STABLE AS $$
     SELECT name FROM answers
     WHERE destination_id = destination AND needs_person AND read_at > last_acceptance()
-      -- An answer has a row in `answer_parts` for each file that it is about. `why_untied` says why that row is matched
-      -- to no delivery, and `fits_none` means that no delivery has the identifiers that it quotes.
       AND EXISTS (SELECT FROM answer_parts WHERE answer_id = answers.id AND why_untied = 'fits_none')
 $$;
 COMMENT ON FUNCTION answers_about_lost_files IS
@@ -176,7 +167,6 @@ CREATE FUNCTION unrecorded_deliveries(destination uuid) RETURNS jsonb[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT ARRAY(
         SELECT DISTINCT shown_as
-        -- `row_records` has the ledgers, and `row_batches` their batches.
         FROM row_records AS ledger,
              LATERAL (
                  SELECT EXISTS (
@@ -187,9 +177,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                  )
              ) AS after_acceptance (has_skipped),
              LATERAL (
-                 -- `delivery_forgotten` marks a job that was recorded as delivered although the database lacks its
-                 -- publish. `restored_after` is the ledger's last batch when it was confirmed after an earlier restore,
-                 -- so older jobs have been dealt with.
+                 -- Jobs from before the ledger was confirmed after an earlier restore have been dealt with.
                  SELECT to_jsonb(delivery_key)
                  FROM export_jobs AS job
                  WHERE NOT has_skipped

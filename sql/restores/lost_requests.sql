@@ -2,9 +2,6 @@
 -- audit log to their journals. A recovery lists these requests but does not repeat them. If one was meant to keep
 -- something from being sent, such as a cancellation, the destination is disabled so that a person can repeat it first.
 --
--- Imported requests are the rows of `journal_lines` whose `part` is `request`. There, `is_returned` means that a
--- recovery has already dealt with the line. `row_records` has the ledgers, and `row_batches` their batches.
---
 -- Some audit actions need explaining. `row.release` asks to send rows again, `row.skip` records rows as sent without
 -- sending them, and `row.decide` is a decision on owed rows. `destination.state_serial` sets the last serial number.
 -- `job.reconcile` settles an unknown outcome, and `job.correct` changes a known one. Four actions are not requests:
@@ -51,8 +48,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                    )
                    ORDER BY entry.id
                ) FILTER (
-                   -- A request, whose `origin` says where it came from, is copied only if it may have taken effect. A
-                   -- new job is not copied once it has been published, because the publish has a line of its own.
+                   -- A request (an entry with an `origin`) is copied only if it may have taken effect. A new job is not
+                   -- copied once it has been published, because the publish has a line of its own.
                    WHERE action IN ('refusing_answer', 'add_answer', 'write_off_rows', 'resend_rows')
                       OR origin IS NOT NULL
                           AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore')
@@ -274,8 +271,7 @@ COMMENT ON FUNCTION restore_ended_runs IS
     'Their schedules would otherwise create them again.';
 
 CREATE FUNCTION flag_lost_answers() RETURNS void LANGUAGE sql AS $$
-    -- The audit entry's detail has columns of `answers`, and `about` says what the answer was about. `stands_for` is
-    -- the unreadable answer in whose place a person added this one.
+    -- The audit entry's detail has columns of `answers`, and `about` says what the answer was about.
     INSERT INTO answers (
         id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, added_by, added_because,
         stands_for, read_at, outcome, needs_person, problem

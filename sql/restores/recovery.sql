@@ -2,15 +2,9 @@
 -- from the imported journals, and ends recovery mode only if every journal was read and nothing suggests that one is
 -- missing. Otherwise a person must find out what the partners received.
 --
--- `journal_lines` has the imported lines, whose kinds (`part`) journal_import.sql lists. `fenced_at` is the time of a
--- publish, `is_returned` means that a line has been restored, and `lacks_rows` that its ledger (`row_records`) is still
--- incomplete. `journals.handed_in_under` is the database history in which a journal was imported.
---
 -- A "history" is the database's system identifier and timeline, which change with a restore or failover. A schedule,
 -- serial number counter or ledger waits for a person while its `known_system` and `known_timeline` are those of another
--- history. `accepted_losses` has a row for each acceptance of a loss, which is for all jobs if `job_id` is null.
--- `fences_intact` declares that no publish was lost, and `standing` accepts later failovers in advance.
--- sql/history/lost_commits.sql has the details.
+-- history. sql/history/lost_commits.sql has the details.
 
 CREATE FUNCTION end_of_backup() RETURNS timestamptz LANGUAGE sql STABLE AS $$
     SELECT greatest(max(publish_intended_at), last_acceptance(), (SELECT min(installed_on) FROM _sqlx_migrations))
@@ -133,9 +127,9 @@ BEGIN
         END;
     END LOOP;
     PERFORM restore_ended_runs(), flag_lost_answers();
-    -- `turns` has the delivery order. Its last position must belong to the last publish, in whichever order the
-    -- journals were imported, so each restored delivery is moved to the end, oldest first. `DEFAULT` is the next
-    -- position. A delivery stays in place if its first job has a publish that did not come from a journal.
+    -- The last position in the delivery order must belong to the last publish, in whichever order the journals were
+    -- imported, so each restored delivery is moved to the end, oldest first. `DEFAULT` is the next position. A delivery
+    -- stays in place if its first job has a publish that did not come from a journal.
     FOR original IN
         SELECT coalesce(member_of, replaces_job_id, id) FROM journal_lines JOIN export_jobs ON id = job_id
         WHERE is_returned AND fenced_at > last_acceptance() GROUP BY 1 ORDER BY min(fenced_at)
@@ -207,7 +201,7 @@ DECLARE
         FROM destinations
         WHERE rules ? 'answers' AND why_rows_wait(id) = 'restored' AND id <> ALL (incomplete)
     );
-    -- The schedules to resume. A `chain` identifies a schedule across renames, and `last_occurrence` is its last run.
+    -- The schedules to resume.
     chains uuid[] := ARRAY(
         SELECT chain
         FROM schedules
@@ -230,8 +224,7 @@ BEGIN
     );
     -- Have all answers fetched again now, and drop any host's claim (`token`) on fetching them.
     UPDATE answer_folders SET requested_at = clock_timestamp(), token = NULL, expires_at = NULL;
-    -- `recovered_losses` has the acceptances that a recovery has made. Only the newest awaits answers. Its last column,
-    -- `is_in_doubt`, says that some ledger needs a person all the same.
+    -- Only the newest recovery awaits answers.
     UPDATE recovered_losses SET awaits_answers = '{}';
     WITH accepted AS (
         INSERT INTO accepted_losses (system, timeline, fences_intact, statement, accepted_by, recorded_at)
@@ -423,7 +416,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 BEGIN
     PERFORM add_wakeup(id, priority, greatest(clock_timestamp(), not_before))
     FROM export_jobs WHERE status = 'Queued' AND id = coalesce(NEW.job_id, id);
-    -- `looks` has the planned checks of the partner's server. Those for unknown outcomes become due at once.
+    -- The checks of the partner's server for unknown outcomes become due at once.
     UPDATE looks SET next_at = least(next_at, clock_timestamp())
     WHERE purpose = 'outcome' AND ended_at IS NULL AND job_id = coalesce(NEW.job_id, job_id);
     RETURN NULL;

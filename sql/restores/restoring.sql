@@ -3,12 +3,6 @@
 --
 -- They run only within `restore_deliveries`, which disables the triggers on jobs. An error with SQLSTATE WB030 says why
 -- a delivery cannot be restored, and appears in the recovery plan.
---
--- A row of `turns` has a delivery's position in the delivery order and its serial number. Its `released_by` names the
--- person who let later deliveries pass it. A number is unique within a `round` of the counter, which grows when numbers
--- may be used again. If the counter is reset daily, monthly or yearly, it is unique only within the period of its
--- `day`. `looks` has the planned checks of the partner's server. `export_jobs.delivery_forgotten` marks a job that was
--- recorded as delivered after a restore, without its publish.
 
 CREATE FUNCTION restore_order_position(turn turns) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
@@ -54,12 +48,10 @@ BEGIN
     VALUES (turn.original_job_id, turn.destination_id, turn.serial, turn.round, turn.day)
     ON CONFLICT (original_job_id) DO UPDATE
     SET destination_id = excluded.destination_id, serial = excluded.serial, round = excluded.round, day = excluded.day;
-    -- These are the date that the file shows, its number among that day's files, and the rows in all earlier files.
     UPDATE turns
     SET (counted_on, day_serial, rows_before) = (turn.counted_on, turn.day_serial, turn.rows_before)
     WHERE original_job_id = turn.original_job_id;
-    -- Only a counter that is reset can move back. `spent_through` is the number up to which none may be used again, and
-    -- applies to one round.
+    -- Only a counter that is reset can move back.
     UPDATE serial_numbers
     SET last = turn.serial, round = greatest(round, turn.round),
         spent_through = CASE WHEN round = turn.round THEN spent_through END
@@ -82,14 +74,14 @@ COMMENT ON FUNCTION restore_order_position IS
 CREATE FUNCTION restore_period(job export_jobs, scheduled scheduled_jobs, schedule_json jsonb) RETURNS uuid
 LANGUAGE plpgsql AS $$
 DECLARE
-    -- `occurrence` is the time of the job's run, at which its period ends.
+    -- The period ends at the time of the job's run.
     period tstzrange := tstzrange(least((job.scope ->> 'period_start')::timestamptz, job.occurrence), job.occurrence);
     first_period_start timestamptz := (schedule_json ->> 'first_start')::timestamptz;
     schedule_row record;
     covered_until timestamptz;
 BEGIN
-    -- A chain identifies a schedule's sequence of periods. A schedule that is newer than the backup got another chain
-    -- when it was registered again, so it is also looked up by its name and by its scope.
+    -- A schedule that is newer than the backup got another chain when it was registered again, so it is also looked up
+    -- by its name and by its scope.
     SELECT * INTO schedule_row
     FROM (
         SELECT chain, name, definition, last_occurrence
@@ -120,7 +112,6 @@ BEGIN
     SELECT job.destination_id, schedule_row.chain, covered_until, lower(period),
            coalesce(schedule_row.definition -> 'scope', '{}'),
            scheduled.query_digest, 'a restore has lost its job, and the journals have no file of it'
-    -- `in_force_since` marks the active version, and `parameters` are those that its queries use.
     FROM destination_versions
     WHERE destination_id = job.destination_id
       AND in_force_since IS NOT NULL
@@ -136,15 +127,13 @@ BEGIN
     UPDATE schedules
     SET last_occurrence = greatest(last_occurrence, job.occurrence),
         first_start = coalesce(first_start, first_period_start, '-infinity'),
-        -- No run before `since` is due. If the schedule has the definition that the journal's digest shows, it was
-        -- already in effect at this run.
+        -- If the schedule has the definition that the journal's digest shows, it was already in effect at this run.
         since = CASE
             WHEN sha256(convert_to(definition::text, 'UTF8')) = (schedule_json ->> 'definition')::bytea
                 THEN least(since, job.occurrence)
             ELSE since
         END
     WHERE chain = schedule_row.chain;
-    -- `closed` means that a person has declared that the removed schedule needs no more files.
     UPDATE removed_schedules
     SET last_occurrence = greatest(last_occurrence, job.occurrence)
     WHERE chain = schedule_row.chain AND NOT closed;
@@ -193,8 +182,7 @@ BEGIN
         RETURN;
     END IF;
     INSERT INTO final_name_uses SELECT name_use.* ON CONFLICT DO NOTHING;
-    -- `final_names` says which delivery has reserved a name, and since when (`held_since`). The later use wins.
-    -- `folded_name` is the name without differences of letter case.
+    -- The later use of a name gets the reservation.
     INSERT INTO final_names AS reserved (
         endpoint, directory, folded_name, tenant_id, delivery_key, job_id, reused, held_since
     )
@@ -244,8 +232,7 @@ BEGIN
     SELECT system, timeline, NULL
     INTO job.known_system, job.known_timeline, job.lease_expires_at
     FROM database_history();
-    -- `standing_orders` has the settings for automatic retry. The row that created this job may be lost, and its id
-    -- used again since.
+    -- The setting for automatic retry that created this job may be lost, and its id used again since.
     job.standing_order_id := (
         SELECT id FROM standing_orders WHERE id = job.standing_order_id AND recorded_at < job.created_at
     );
@@ -372,7 +359,7 @@ BEGIN
         entry := replace(entry::text, first_job.id::text, repeated.id::text)::jsonb;
     END IF;
     -- A repeated request may also have created a job with another delivery key, which would send the file again. It is
-    -- found by the request's idempotency key, whose `answer` is the stored response.
+    -- found by the request's idempotency key.
     SELECT job.* INTO repeated
     FROM jsonb_populate_recordset(
         NULL::idempotency_keys, coalesce(entry #> '{relatives,0,requests}', entry #> '{own,requests}')
@@ -412,7 +399,6 @@ BEGIN
     SELECT published.id, published.attempt_id, 'acknowledgment', clock_timestamp(),
            (outcome ->> 'looks_until')::timestamptz
     WHERE outcome ->> 'looks_until' IS NOT NULL ON CONFLICT DO NOTHING;
-    -- `is_returned` marks the line as restored, and `lacks_rows` says that a ledger is still incomplete.
     UPDATE journal_lines
     SET is_returned = true, job_id = published.id, lacks_rows = NOT restore_rows(published, entry -> 'batches')
     WHERE attempt_id = line.attempt_id AND part = 'publish';

@@ -1,14 +1,8 @@
 -- Restores the rows of a lost file to their ledger, so that they are not sent again. If the ledger cannot be brought to
 -- the state that it had at the publish, a person must complete and confirm it. The entry point is `restore_rows`.
 --
--- `row_records` has the ledgers, and `record_id` refers to one. A batch (`row_batches`) is the rows that one build
--- took, or that a person skipped (kind `skip`) or asked to send again (kind `release`). `row_entries` has the rows of
--- each batch, with digests of the row key (`key`) and of the values (`digest`). `is_current` marks the entry because of
--- which a row counts as sent. `row_debts` has the owed rows.
---
 -- journal_entries.sql composes the JSON that these functions get, and explains its keys. A journal has a batch's rows
--- in several lines, called "parts". `+ 0` after a column keeps the planner from using that column's index, where the
--- other condition selects far fewer rows.
+-- in several lines, called "parts".
 
 CREATE FUNCTION restore_entries(into_batch row_batches, content jsonb) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -75,7 +69,6 @@ BEGIN
     -- copy of the rows would look like an accidental duplicate.
     UPDATE row_batches SET built_at = into_batch.began_at
     WHERE id > newest_batch AND kind = 'release' AND record_id + 0 = into_batch.record_id;
-    -- `was_passed` marks a batch of which a later batch has taken a row.
     WITH superseded AS (
         UPDATE row_entries SET is_current = false WHERE key = ANY (keys) AND is_current RETURNING batch_id
     )
@@ -105,8 +98,7 @@ BEGIN
     FROM generate_series(1, length(labels), 32) AS start, encode(substr(labels, start, 32), 'hex') AS hex
     ON CONFLICT DO NOTHING;
     PERFORM end_withdrawals(into_batch.record_id, keys);
-    -- These rows went into the batch, so whatever blocked them in the backup no longer applied. `due` is the reason of
-    -- an owed row that nothing blocks.
+    -- These rows went into the batch, so whatever blocked them in the backup no longer applied.
     UPDATE row_debts SET why = 'due' WHERE key = ANY (keys);
     PERFORM mark_owed_rows_seen(into_batch, keys, digests) WHERE FOUND;
 END $$;
@@ -119,8 +111,8 @@ DECLARE
     journaled row_records := jsonb_populate_record(NULL::row_records, ledger_json);
     ledger row_records;
 BEGIN
-    -- `secret` is the key with which a ledger computes its digests. A ledger that is newer than the backup was created
-    -- again with another secret. It is found by its query and row key, provided that it is still empty.
+    -- A ledger that is newer than the backup was created again with another secret. It is found by its query and row
+    -- key, provided that it is still empty.
     SELECT * INTO ledger
     FROM row_records AS one
     WHERE destination_id = destination
@@ -132,9 +124,7 @@ BEGIN
           )
       )
     ORDER BY secret = journaled.secret DESC LIMIT 1;
-    -- `question` is what a person must confirm before the ledger is used. The publish shows that nothing was open then,
-    -- so it is cleared, except for `takeover`, which asks whether this destination replaces another one.
-    -- `checked_since` is how far back a balance can trust the ledger.
+    -- The publish shows that the ledger had no open question then, so the question is cleared, except for `takeover`.
     UPDATE row_records
     SET (secret, receiver, sources, key_type, checked_since, scopes_past_purge, lacks_earlier_files, question) = (
         journaled.secret, journaled.receiver, journaled.sources, journaled.key_type,
@@ -186,10 +176,8 @@ BEGIN
         DELETE FROM row_amounts WHERE batch_id = restored.id;
         -- Each removed row counts as sent by its previous entry again, if it has one.
         PERFORM choose_current_entries(keys), link_owed_rows(ledger.id, keys);
-        -- `covers_until` is the time to which a batch advances the watermark. It stays null, so the watermark remains
-        -- where it was in the backup. The next query then also finds the rows of lost files that were never sent.
-        -- `has_debts` means that the batch may have owed rows, and `rows_dropped` counts rows that the builder got but
-        -- did not report.
+        -- `covers_until` stays null, so the watermark remains where it was in the backup. The next query then also
+        -- finds the rows of lost files that were never sent.
         UPDATE row_batches
         SET (
             covers_until, built_at, rows_read, rows_taken, rows_deferred, rows_left, rows_dropped, has_debts,
@@ -208,7 +196,6 @@ BEGIN
              CAST(CASE owed ->> 2 WHEN 'bad' THEN 'bad' ELSE 'due' END AS text) AS why
         GROUP BY why;
     END IF;
-    -- `row_files` says which rows are in which kept file.
     INSERT INTO row_files
     SELECT upload_id, restored.id, positions
     FROM jsonb_populate_recordset(NULL::row_files, batch_json -> 'files')

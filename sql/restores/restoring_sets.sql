@@ -1,9 +1,5 @@
 -- Completes a set of files after some of its members were restored. Different hosts may have sent the members, and one
 -- of their journals may be lost, but the publish of one file also proves something about the others.
---
--- Each file of a set has a job, whose `member_of` is the set's own job (`of_set`). `journal_lines` has the imported
--- lines of the journals. There, `fenced_at` is the time of a publish, and `is_returned` means that it has been
--- restored. `delivery_forgotten` marks a job that is recorded as delivered although the database lacks its publish.
 
 CREATE FUNCTION restore_rest_of_set(of_set uuid) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE

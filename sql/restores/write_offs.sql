@@ -4,9 +4,6 @@
 -- `audit_row_decision` makes an audit entry for each such decision (`write_off_rows`), and for each decision to send
 -- rows again (`resend_rows`). Hosts copy these entries to their journals together with the rows, which are under the
 -- key `write_off` for both actions. A recovery records the written-off rows as skipped.
---
--- `row_records` has the ledgers, and `row_debts` the owed rows. `journal_lines` has the imported lines of the journals.
--- There, `part` is `request` for an audit entry, and `is_returned` means that a line has been restored.
 
 CREATE FUNCTION journal_write_off(audit_detail jsonb) RETURNS jsonb LANGUAGE sql STABLE AS $$
     SELECT jsonb_build_object(
@@ -27,7 +24,7 @@ COMMENT ON FUNCTION journal_write_off IS
 CREATE FUNCTION write_offs_await_journal(OUT is_awaited boolean, OUT has_worker boolean)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT
-        -- `audit_copied_to` is the last audit entry that a journal has dealt with. One journal is enough.
+        -- One journal is enough.
         EXISTS (SELECT FROM audit WHERE id > (SELECT max(audit_copied_to) FROM journals) AND action = 'write_off_rows'),
         EXISTS (
             SELECT FROM hosts

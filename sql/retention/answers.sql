@@ -1,10 +1,5 @@
 -- Decides how long the content of a partner's answer is kept, and removes the text that was copied from it at the same
--- time. The content is stored in `uploads`, which files.sql cleans up. `text_upload_id` is the text into which a reader
--- has converted it.
---
--- An answer has a part (`answer_parts`) for each file that it is about, and `answer_rows` has what a part says about
--- single rows. The columns named `words` have the identifiers by which an answer names a row. `manual_matches` has the
--- jobs that people have matched to an answer, and `answer_differences` what changed when it was read again.
+-- time. The content is stored in `uploads`, which files.sql cleans up.
 
 CREATE FUNCTION answer_is_needed(upload uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -39,8 +34,6 @@ COMMENT ON FUNCTION answer_is_needed IS
     'True if this upload is the content or the text of an answer that must be kept, because it is unread, needs '
     'attention, is within its retention time, or is about a job with unresolved refusals.';
 
--- Sequential scans are turned off because a query plan that was cached while the tables were small would read a whole
--- table again for each answer.
 CREATE FUNCTION erase_answer_text() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE

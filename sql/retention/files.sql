@@ -1,12 +1,8 @@
 -- Removes stored files once no job or answer needs them.
 --
--- `uploads` has a row for every stored file: those that clients upload, those that are kept after a build
--- (`kept_files`), and partners' answers. Removal has two steps. Setting `removed_at` retires the upload, so that no job
--- may rely on it, and `erase_upload` then deletes its content. `review_at` says when to examine an upload again.
--- `looks` has the planned checks of the partner's server.
---
--- A kept file has up to three uploads: the file as it is sent (`upload_id`), its content before encryption
--- (`clear_upload_id`), and its first rows for an approver (`rows_upload_id`).
+-- Stored files are those that clients upload, those that are kept after a build, and partners' answers. Removal has two
+-- steps. Setting `removed_at` retires the upload, so that no job may rely on it, and `erase_upload` then deletes its
+-- content.
 
 CREATE FUNCTION kept_file_is_needed(kept kept_files) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

@@ -2,9 +2,6 @@
 -- split by, and can appear in file names and messages, where `mask_piece_value` masks it. In `final_names` and
 -- `final_name_uses`, which reserve names on the partner's server, the name is replaced by a digest, so that it still
 -- cannot be used again.
---
--- `quotes` has the identifiers that an answer can quote, such as a file's name, its stem (the name without extension)
--- and its reference. `incidents.announced` is what the last notification about an incident said.
 
 CREATE FUNCTION files_without_value(files jsonb, job uuid, piece_value text) RETURNS jsonb LANGUAGE sql IMMUTABLE AS $$
     SELECT jsonb_agg(

@@ -2,20 +2,9 @@
 -- settled.
 --
 -- If a purge removed the key of a row that the query still selects, the next build would send that row again. A purge
--- cannot read the source, so builds record such rows in `reread_rows`, and the purge keeps their keys. A batch's
--- `reads_since` is a guarantee: each already sent row that its build has read was taken, or recorded in `reread_rows`,
--- at or after that time.
+-- cannot read the source, so builds record such rows in `reread_rows`, and the purge keeps their keys.
 --
--- `row_records` has the ledgers, and `record_id` refers to one. A batch (`row_batches`) is the rows that one build or
--- one decision took, and `row_entries` has those rows. `is_current` marks the entry because of which a row counts as
--- sent. These columns of a batch are used here:
--- - `is_open` means that it is not settled whether its rows have arrived.
--- - `is_whole` means that its query gave it every row that was due.
--- - `since` is the watermark with which its query ran, and `scope_digest` identifies the query's other parameters.
--- - `has_debts` means that it may have owed rows, and `has_returns` that a bank has returned one of its payments.
---
--- A batch is purged in chunks of 16,384 positions (`position >> 14`). `OFFSET 0` makes the planner run a subquery as it
--- is written, once for each row.
+-- A batch is purged in chunks of 16,384 positions (`position >> 14`).
 
 CREATE FUNCTION note_rereads(of_batch bigint, keys uuid[]) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
@@ -89,8 +78,6 @@ COMMENT ON FUNCTION may_purge_rows IS
     'True if a batch may be purged: it is settled and older than keep_rows, and no owed row, possible return of a '
     'payment or kept file depends on it.';
 
--- Sequential scans are turned off because a query plan that was cached for a few large batches would read the whole
--- ledger again for each batch.
 CREATE FUNCTION rows_to_purge(of_ledger integer) RETURNS TABLE (batch bigint, chunk integer, read_before timestamptz)
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
@@ -168,9 +155,8 @@ BEGIN
     DELETE FROM row_search_terms WHERE key = ANY (keys);
     DELETE FROM row_labels WHERE batch_id = of_batch AND position >= chunk << 14 AND position < (chunk + 1) << 14;
     DELETE FROM row_amounts WHERE batch_id = of_batch AND position >= chunk << 14 AND position < (chunk + 1) << 14;
-    -- A build without `reads_since` may have read the purged rows later than is recorded. `checked_since`, which is how
-    -- far back a balance can trust the ledger, advances to the last such build, so that a balance does not mistake
-    -- those rows for unsent ones.
+    -- A build without `reads_since` may have read the purged rows later than is recorded. `checked_since` advances to
+    -- the last such build, so that a balance does not mistake those rows for unsent ones.
     UPDATE row_records
     SET purged_until = greatest(purged_until, this_batch.began_at, last_read),
         checked_since = greatest(checked_since, (

@@ -2,19 +2,9 @@
 -- puts none into a file. host/rows/src/balance.rs calls begin_balance, balance_rows for each chunk of the query's
 -- result, and finish_balance. Rows are passed as digests of their keys (`keys`) and of their values (`digests`).
 --
--- `row_records` has the ledgers, and `record_id` is the id of one. A ledger's `checked_since` is the time before which
--- it may lack rows that were sent, as after a restore or a change of its key. Each balance has a batch in
--- `row_batches`. The batch's `since` is the usual watermark, and its `horizon` is the earlier time that the balance
--- passes to the query as :delivered_until. A purge deletes old entries from the ledger, so rows from before it would
--- look unsent.
---
--- `row_debts` has the owed rows, and `has_debts` marks a batch that may have some. Their reason (`why`) is `due` if the
--- next run will find the row, `late` if the row is older than the lookback, and `unsure` if it is late and the ledger
--- cannot tell whether it was sent. Late and unsure rows wait for a person's decision. `batch_id` is the batch that
--- found the row first, and `owed_by` has all batches that owe it. `seen_by` is the latest batch whose query returned
--- it, and `is_missing` means that a later query did not.
---
--- The rule `send` says whether a row is sent once ('once'), or again when its values change ('changes').
+-- A balance reads further back than a build, to its horizon. A purge deletes old entries from the ledger, so rows from
+-- before it would look unsent. A row that a balance finds is due if the next run will find it too. Otherwise it is late
+-- or unsure, and waits for a person's decision.
 
 CREATE FUNCTION begin_balance(of_ledger integer, query_run jsonb, check_back interval) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -246,8 +236,8 @@ BEGIN
     SET seen_by = of_batch, is_missing = false,
         why = CASE WHEN why <> 'due' THEN why WHEN in_lookback THEN 'due' ELSE 'late' END
     WHERE key = ANY (owed) AND (why IN ('late', 'unsure') OR (why = 'due' AND is_missing));
-    -- `balanced_by` is the latest balance that found the row. It stays null once a build could have taken the row,
-    -- because only rows that no build has found are withdrawn automatically.
+    -- `balanced_by` stays null once a build could have taken the row, because only rows that no build has found are
+    -- withdrawn automatically.
     INSERT INTO row_debts AS owed_row (key, batch_id, owed_by, digest, why, seen_by, balanced_by, amount, currency)
     SELECT DISTINCT ON (key) key, of_batch, (SELECT id_range_of(this_batch)), digest, reason, of_batch, of_batch,
            amount,
@@ -335,8 +325,6 @@ CREATE FUNCTION store_row_keys(of_batch bigint, key_values jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
-    -- In `row_debts`, `words` has the values of the key. In `answer_rows`, which has what answers say about single
-    -- rows, it has the identifier that the partner quoted.
     UPDATE row_debts SET words = ARRAY(SELECT jsonb_array_elements_text(key_values -> key::text))
     WHERE key = ANY (ARRAY(SELECT jsonb_object_keys(key_values)::uuid)) AND words IS NULL;
     UPDATE answer_rows SET row_key = ARRAY(SELECT jsonb_array_elements_text(key_values -> row_digest::text))
@@ -396,7 +384,6 @@ BEGIN
         FROM unnest(served, query_digests) AS host (id, digest)
         JOIN row_balances AS last ON last.destination_id = host.id
         JOIN destinations USING (id)
-        -- `in_force_since` is set only for the active version.
         JOIN destination_versions AS version
             ON version.destination_id = host.id AND in_force_since IS NOT NULL AND version.query_digest = host.digest
         WHERE enabled

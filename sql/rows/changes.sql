@@ -2,9 +2,8 @@
 -- shipped. Under send = "once", which sends each key only once, two of them suggest that the partner lacks something: a
 -- different amount, and a creation time which shows that a new row has reused the key.
 --
--- A balance stores those two kinds in `changed_rows`. `row_records` has the ledgers, and `record_id` is the id of one.
--- A batch is the rows of one query in one build. Rows are identified by the digests of their keys. Creation times are
--- text in ISO format, so they can be compared as text.
+-- A balance stores those two kinds in `changed_rows`. Rows are identified by the digests of their keys. Creation times
+-- are text in ISO format, so they can be compared as text.
 
 CREATE FUNCTION note_latest_creation(of_batch bigint, creation_time text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -13,9 +12,8 @@ $$;
 COMMENT ON FUNCTION note_latest_creation IS 'Records the latest creation time among some rows that a batch has taken.';
 GRANT EXECUTE ON FUNCTION note_latest_creation TO waybill_worker;
 
--- `latest_creation` comes from the source, so it has the source's clock and time zone. If a batch has none, the time of
--- its build is used instead. That needs a margin, because the source's column may have the local time of any zone,
--- which can be up to 14 hours ahead of UTC.
+-- If a batch has no `latest_creation`, the time of its build is used instead. That needs a margin, because the source's
+-- column may have the local time of any zone, which can be up to 14 hours ahead of UTC.
 CREATE FUNCTION creation_limit(batch row_batches) RETURNS text LANGUAGE sql STABLE AS $$
     SELECT coalesce(
         batch.latest_creation,

@@ -3,11 +3,6 @@
 -- until nothing is left. Rows are identified by the digests of their keys (`keys`). A job's delivery is found by
 -- main_delivery_key, which is its delivery key or, for a member of a set, that of the set.
 --
--- `row_records` has the ledgers, and `row_debts` the owed rows. Their reason (`why`) is `due` for a row that goes into
--- the next file, `held` for one on hold, `late` for one older than the lookback, and `unsure` for a late one that may
--- have been sent. `owed_by` has the batches that owe the row, and `is_missing` means that the query no longer returns
--- it. `needs_person` means that no file has the row, and none will take it until a person acts.
---
 -- A write-off is stored as a skip: a batch without a file, whose rows count as already sent.
 
 CREATE FUNCTION audit_row_decision(
@@ -102,8 +97,7 @@ BEGIN
             SELECT key
             FROM owed_rows_in(batch.record_id)
             WHERE owed_by @> batch.id
-              -- A surplus row is one that the build left for a later file, for example because of max_rows. A decision
-              -- about this delivery covers it only if it needs a person.
+              -- A decision about this delivery covers a surplus row only if it needs a person.
               AND (needs_person OR NOT (is_surplus AND batch_id = batch.id))
               AND (selected IS NULL OR key IN (SELECT unnest(selected)))
               AND CASE decision
@@ -140,8 +134,7 @@ DECLARE
     origin bigint;
 BEGIN
     PERFORM extend_lookback_for(keys);
-    -- `seen_by` is the latest batch whose query returned the row. Advancing it keeps a build that is already running
-    -- from marking the row as missing.
+    -- Advancing `seen_by` keeps a build that is already running from marking the row as missing.
     WITH made_due AS (
         UPDATE row_debts SET why = 'due', is_missing = false, seen_by = (SELECT max(id) FROM row_batches)
         WHERE key = ANY (keys) AND why IN ('late', 'unsure', 'held')

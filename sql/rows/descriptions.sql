@@ -1,14 +1,4 @@
--- Describes what the ledger (`row_records`) says about the rows of a job, for people. Nothing here writes.
---
--- A batch is the rows of one query in one build. Its `held` has the positions of those that have arrived or still may,
--- and `is_open` means that this is not settled. `returned_at` is when rows of it turned out not to have arrived, and so
--- became owed again. `revived_at` is when such rows turned out to have possibly arrived after all. `repeats` is set if
--- the batch only repeats the rows of an earlier file, and `rows_deferred` counts changed rows that had to wait for the
--- file with their older version.
---
--- A row's current entry (`row_entries`) is the one by which it counts as sent. An entry has `released_by` if a person
--- has decided to send its row again. The rule `send` says whether a row is sent once ('once'), again when its values
--- change ('changes'), or in every file ('all').
+-- Describes what the ledger says about the rows of a job, for people. Nothing here writes.
 
 CREATE FUNCTION sample_of_rows(keys uuid[]) RETURNS TABLE (batch_id bigint, chunk integer) LANGUAGE sql STABLE AS $$
     SELECT entry.batch_id, entry.position >> 14
@@ -68,8 +58,7 @@ DECLARE
     file_jobs export_jobs[] := ARRAY[this_job];
     rows_outcome text := outcome_of_rows(this_job);
 BEGIN
-    -- A set has one job that builds it, and the jobs of its other files are `member_of` that one. Its description
-    -- covers all files of the set.
+    -- The description of the job that builds a set covers all files of the set.
     IF of_set IS NOT NULL AND this_job.member_of IS NULL THEN
         file_jobs := file_jobs || ARRAY(SELECT job FROM jobs_of_set(of_set) WHERE (job).member_of IS NOT NULL);
     END IF;
@@ -128,7 +117,6 @@ BEGIN
             ORDER BY ledger.query
         ),
         -- A query that uses :period_start hides older rows, so a later job may not get the rows of this one.
-        -- `in_force_since` marks the destination's active version.
         'depends_on_period', EXISTS (
             SELECT FROM destination_versions
             WHERE destination_id = this_job.destination_id
@@ -218,8 +206,7 @@ BEGIN
                arrived.expected_file_name, max(place.other_number)
         FROM arrived,
              LATERAL (
-                 -- This joins the two lists by grouping their union. That takes one pass, even if the planner misjudges
-                 -- their sizes.
+                 -- This joins the two lists by grouping their union.
                  SELECT position, NULL::bigint AS own_number, row_number() OVER (ORDER BY position) AS other_number
                  FROM public.row_entries
                  WHERE batch_id = arrived.batch_id AND position <@ arrived.positions

@@ -1,6 +1,6 @@
--- Guards the first file of a destination. A bundle that is copied to a new installation gets an empty ledger there
--- (`row_records`), and would send every row again. So if the partner's server has data files that this installation did
--- not send, jobs wait until a person has confirmed the ledger.
+-- Guards the first file of a destination. A bundle that is copied to a new installation gets an empty ledger there, and
+-- would send every row again. So if the partner's server has data files that this installation did not send, jobs wait
+-- until a person has confirmed the ledger.
 
 CREATE FUNCTION has_new_ledger(destination uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -8,8 +8,7 @@ BEGIN
     RETURN NOT EXISTS (
         SELECT FROM row_records AS ledger
         WHERE destination_id = destination
-          -- `last_answer` shows that a person has answered a question about the ledger, and `checked_since` that one
-          -- has confirmed it. A finished skip is a batch by which one has marked rows as already sent.
+          -- A person has answered a question about the ledger, confirmed it, or marked rows as already sent.
           AND (last_answer IS NOT NULL OR checked_since > '-infinity' OR EXISTS (
               SELECT FROM row_batches WHERE record_id = ledger.id AND kind = 'skip' AND built_at IS NOT NULL
           ))
@@ -29,8 +28,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 BEGIN
     PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
     -- Other destinations of the bundle may deliver to the same folder, so a name that any job of this installation has
-    -- used does not count. `final_names` has those names, or only a digest if the name was purged.
-    -- `lacks_earlier_files` makes the jobs wait.
+    -- used does not count, even if a purge has left only its digest.
     UPDATE row_records
     SET lacks_earlier_files = true
     WHERE destination_id = destination

@@ -1,10 +1,6 @@
 -- Records the rows that a builder fails on or silently drops, so that people see them. An invalid row stays owed.
 --
--- `row_records` has the ledgers. A batch is the rows that a build takes from one query. It can be changed while it is
--- open and has no `built_at`. `counts_debts` says that it tracks owed rows, and `has_debts` that it may have some.
--- `row_debts` has the owed rows. There, the reason `'bad'` marks an invalid row, `words` has the values of its key,
--- `batch_id` is the batch that found it first, and `owed_by` has all batches that owe it. `carried_by` and `position`
--- say which batch has the row in its file.
+-- Both must be recorded before the build's batch is finished.
 
 CREATE FUNCTION note_invalid_rows(of_batch bigint, invalid jsonb, leaves_out boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -47,12 +43,10 @@ BEGIN
         WHERE id = (TABLE moved);
         CONTINUE WHEN NOT leaves_out;
         -- Take the row out of the batch. An earlier version of it that was sent then becomes its current entry again.
-        -- `+ 0` keeps the planner from using the index on batch_id, so that each entry is found by its key.
         DELETE FROM row_entries WHERE key = one.key AND is_current AND batch_id + 0 = of_batch;
         DELETE FROM row_amounts WHERE batch_id = of_batch AND position = entry.position;
         PERFORM choose_current_entries(ARRAY[one.key]);
     END LOOP;
-    -- `rows_left` counts the due rows that the batch has left owed.
     UPDATE row_batches
     SET rows_taken = rows_taken - jsonb_array_length(invalid), rows_left = rows_left + jsonb_array_length(invalid)
     WHERE id = of_batch AND leaves_out;

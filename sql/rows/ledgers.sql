@@ -1,11 +1,7 @@
--- Creates, retires and confirms ledgers. `row_records` has one ledger for each query of a destination and each row key
--- that the query has had. `record_id` is the id of a ledger. A retired ledger is kept, but no build uses it. A skip is
--- a batch without a file, by which a person has marked rows as already sent or written them off.
+-- Creates, retires and confirms ledgers.
 --
--- A ledger is valid only while its key, source and receiver (the account and folder that get the files) are unchanged.
--- Otherwise a person must confirm it (see also questions.sql). Jobs wait for that if `lacks_earlier_files` is set,
--- which means that the ledger may lack rows that were sent. They also wait if the database was restored. That shows
--- when PostgreSQL's system identifier and timeline differ from the ledger's `known_system` and `known_timeline`.
+-- A ledger is valid only while its key, source and receiver are unchanged. Otherwise a person must confirm it (see also
+-- questions.sql). Jobs wait for that if the ledger may lack rows that were sent, or if the database was restored.
 -- why_ledger_waits calls these two reasons 'earlier_files' and 'restored'.
 
 CREATE FUNCTION sync_ledgers() RETURNS trigger
@@ -33,7 +29,6 @@ BEGIN
         UPDATE row_records
         SET query = renamed.name
         WHERE destination_id = NEW.id AND query = renamed.former AND row_key = renamed.row_key;
-        -- `former_query` names the query of a ledger that was set aside for another receiver or source.
         UPDATE row_records
         SET former_query = renamed.name
         WHERE destination_id = NEW.id AND former_query = renamed.former;
@@ -107,7 +102,6 @@ CREATE FUNCTION written_off_rows(of_ledger integer) RETURNS bigint LANGUAGE sql 
         SELECT coalesce(
             sum(
                 CASE
-                    -- `was_passed` means that some of the skip's rows were since taken or marked to be sent again.
                     WHEN was_passed THEN (SELECT count(*) FROM row_entries WHERE batch_id = id AND is_current)
                     ELSE rows_taken
                 END
@@ -168,9 +162,9 @@ BEGIN
         JOIN row_batches AS origin ON record_id = ledger.id AND withdrawn_at IS NOT NULL
         WHERE why_rows_wait(destination) IN ('restored', 'earlier_files')
     ));
-    -- A balance that reads back before `checked_since` reports unknown rows as possibly sent, and not merely as late.
-    -- 'infinity' makes that apply to all times. `restored_after` is the last batch before this confirmation. Under send
-    -- = "changes", builds use it to send rows again whose latest sent version may have been lost.
+    -- With `checked_since` at 'infinity', a balance reports unknown rows beyond the lookback as possibly sent, and not
+    -- merely as late. Under send = "changes", builds use `restored_after` to send rows again whose latest sent version
+    -- may have been lost.
     UPDATE row_records AS ledger
     SET lacks_earlier_files = false, known_system = here.system, known_timeline = here.timeline,
         checked_since = CASE

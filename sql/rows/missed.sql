@@ -1,10 +1,5 @@
 -- Lets a person send or write off missed rows, as `waybill partner balance --send` and `--write-off` do. These are owed
 -- rows that no regular run would send, and that no decision about a delivery covers.
---
--- `row_records` has the ledgers, and `row_debts` the owed rows. An owed row is `due` if it goes into the next file,
--- `late` if it is older than the lookback, and `unsure` if it is late and may have been sent. `is_missing` means that
--- the query no longer returns it, `is_surplus` that its build left it for a later file, and `carried_by` is the batch
--- whose file has it now. `needs_person` means that no file has the row, and none will take it until a person acts.
 
 CREATE FUNCTION missed_rows(of_ledger integer, to_send boolean) RETURNS SETOF row_debts LANGUAGE sql STABLE AS $$
     SELECT owed_row.*
@@ -34,8 +29,6 @@ RETURNS TABLE (kind text, query text, currency text, count bigint, total text, d
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
     SELECT CASE WHEN to_send AND is_missing THEN 'absent' ELSE 'present' END, ledger.query, currency, count(*),
            sum(amount)::text, bit_xor(uuid_hash_extended(key, 0))
-    -- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it runs as written, once for
-    -- each ledger.
     FROM row_records AS ledger, LATERAL (SELECT * FROM missed_rows(ledger.id, to_send) OFFSET 0) AS missed
     WHERE destination_id = destination AND retired_at IS NULL
     GROUP BY 1, 2, 3

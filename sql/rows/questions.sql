@@ -1,8 +1,6 @@
--- A ledger (`row_records`) is valid for one receiver, one source and one type of key. The receiver is the account and
--- folder that get the files, and the source is the database that the query reads. `sources` lists the databases that
--- are known to have the same rows. The type (`key_type`) matters because keys are compared as text. When one of them
--- changes, jobs wait until a person answers a question with yes or no. In this file, an answer is always that person's,
--- and never a partner's report.
+-- A ledger is valid for one receiver, one source and one type of key. The type matters because keys are compared as
+-- text. When one of them changes, jobs wait until a person answers a question with yes or no. In this file, an answer
+-- is always that person's, and never a partner's report.
 --
 -- These are the questions. why_ledger_waits returns the open one of a ledger, and why_rows_wait that of a destination.
 -- - other_receiver: is it the same receiver?
@@ -11,10 +9,6 @@
 -- - takeover: does this destination replace another?
 -- - purged: does the partner already have the old rows of a new scope? The ledger cannot tell, because its old entries
 --   were deleted.
---
--- `question_about` has the new source, the new type, the other destination or the scope. `lacks_earlier_files` makes
--- jobs wait until a person has confirmed that the ledger has every row that was sent. A skip is a batch without a file,
--- whose rows count as already sent. A destination's active version is the one that has `in_force_since`.
 
 CREATE FUNCTION has_sent_rows(of_ledger integer) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -22,7 +16,6 @@ BEGIN
         SELECT FROM row_batches AS batch
         WHERE record_id = of_ledger
           AND rows_taken > 0
-          -- `held` has the positions of the batch's rows that have arrived or still may.
           AND NOT isempty(held)
           AND (
               kind = 'skip'
@@ -197,8 +190,7 @@ BEGIN
     THEN
         RETURN 'Behind';
     END IF;
-    -- `covers_until` is the time to which the batch moves the watermark. It must not pass changes that the source does
-    -- not have yet.
+    -- The watermark must not pass changes that the source does not have yet.
     UPDATE row_batches
     SET source_time = complete_until,
         covers_until = CASE WHEN covers_until > complete_until THEN complete_until ELSE covers_until END

@@ -1,20 +1,10 @@
 -- Read-only reports on owed rows and on the amounts in files. Everybody who may read can see counts and sums. The
 -- values of row keys are only for those who may see content. Parameters named `keys` are digests of row keys.
 --
--- `row_records` has the ledgers. A batch is the rows of one query in one build, and a row's position is its index in
--- the query's result. A batch `is_open` while it is not settled whether its rows have arrived. `row_debts` has the owed
--- rows, with the values of their keys in `words`. Their reason (`why`) is `due` (goes into the next file), `bad`
--- (invalid), `held` (on hold), `late` (older than the lookback) or `unsure` (late, and may have been sent). Reports add
--- `missing` (no longer in the query) and `on_its_way` (in a later file). `carried_by` is the batch of that later file,
--- and `is_carried` says that there is one. A surplus row is one that its build left for a later file.
+-- To the reasons in `row_debts.why`, reports add `missing` (no longer in the query) and `on_its_way` (in a later file).
 --
 -- A job's delivery is found by main_delivery_key, which is its delivery key or, for a member of a set, that of the set.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it runs as written. `+ 0` keeps it
--- from using an index on that column, so that a row is found by its key.
 
--- Sequential scans are off, because a plan that was cached while the tables were small would scan a whole table for
--- each batch.
 CREATE FUNCTION owed_rows_of(this_job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
     batches row_batches[] := ARRAY(
@@ -100,15 +90,13 @@ COMMENT ON FUNCTION amounts_between IS
     'and after those.';
 
 -- A verdict is the partner's result for a row: accepted, received or refused. A row is called named if an answer
--- mentions it singly, and unnamed otherwise. `job_answers` sums up all answers to a job, and `parts` are the ids of the
--- sections of answers that are about its file.
+-- mentions it singly, and unnamed otherwise. `parts` are the ids of the sections of answers that are about its file.
 --
 -- To avoid reading every row, this sums whole ranges of positions under the verdict that applies to unnamed rows. It
 -- then corrects the sums for each named row. The verdicts sort alphabetically from best to worst, so max and greatest
 -- choose the worst.
 --
--- PostgreSQL inlines this function into its caller, which must set enable_seqscan to off. Otherwise a plan that was
--- cached while the tables were small would scan a whole table for each row.
+-- PostgreSQL inlines this function into its caller, which must set enable_seqscan to off.
 CREATE FUNCTION sums_of(of_jobs export_jobs[]) RETURNS TABLE (sums jsonb) LANGUAGE sql STABLE AS $$
     -- The range of positions that each file has in each batch. `unnamed` is the verdict on rows that no answer names.
     WITH file AS MATERIALIZED (
@@ -269,7 +257,6 @@ LANGUAGE sql STABLE AS $$
              FROM public.owed_rows_in(ledger.id)
              UNION ALL
              -- The rows of files that did not arrive are owed even before the next build adds them to `row_debts`.
-             -- `held <> applied` marks a batch whose entries do not yet reflect its outcome.
              SELECT one.id, 'due', NULL, NULL
              FROM public.row_batches AS one, public.rows_to_owe_again(one) AS positions,
                   LATERAL (
@@ -384,7 +371,7 @@ BEGIN
     SELECT DISTINCT 'rows_to_follow', keyed.id, query, NULL::text
     FROM keyed
     JOIN row_records AS ledger ON destination_id = keyed.id AND retired_at IS NULL
-    -- `has_debts` marks a batch that may have owed rows. Queued pieces are passed over only to save time.
+    -- Queued pieces are passed over only to save time.
     JOIN row_batches AS batch ON record_id = ledger.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
     WHERE enabled AND (SELECT true FROM rows_owed_by(batch) WHERE NOT needs_person AND NOT is_carried LIMIT 1)
     UNION ALL

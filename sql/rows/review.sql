@@ -1,16 +1,8 @@
 -- Brings the ledger up to date with the outcomes of files. The rows of a file that did not arrive become owed again and
 -- go into a later file. The rows of a file that has arrived, or may have, do not.
 --
--- A batch (`row_batches`) is the rows of one query in one build. `held` has the positions of those that have arrived or
--- still may, and `is_open` means that this is not settled. review_row_batch recomputes both from the jobs.
--- apply_row_batch then updates the single rows in `row_entries` in short steps, and `applied` is the value of `held`
--- that the entries reflect so far. `position >> 14` is the number of an entry's chunk of 16,384 positions, by which
--- `row_entries` is indexed.
---
--- `row_records` has the ledgers, and `row_debts` the owed rows. A batch tracks owed rows if `counts_debts` is set, and
--- may have some if `has_debts` is. A row's current entry is the one by which it counts as sent. An entry has
--- `released_by` if a person has decided to send its row again. `returned_at` is when rows of a batch last turned out
--- not to have arrived, and `revived_at` when such rows last turned out to have possibly arrived after all.
+-- review_row_batch recomputes a batch's `held` and `is_open` from its jobs. apply_row_batch then updates its entries in
+-- short steps, one chunk of 16,384 positions (`position >> 14`) at a time.
 
 CREATE FUNCTION reopen_refusals(batch row_batches) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
@@ -40,8 +32,7 @@ COMMENT ON FUNCTION reopen_refusals IS
     'Reopens the problems of the files of a batch that the partner has refused wholly or partly. A newer version of a '
     'refused row closes such a problem, so it must open again if that version does not arrive.';
 
--- These statements avoid joins, so that the planner cannot choose to compare every key with every entry. `+ 0` keeps
--- the planner from using the index on batch_id, so that each entry is found by its key.
+-- These statements avoid joins, so that the planner cannot choose to compare every key with every entry.
 CREATE FUNCTION choose_current_entries(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     revived bigint[];
@@ -156,8 +147,7 @@ BEGIN
     END IF;
     UPDATE row_batches
     SET held = batch_status.held, is_open = batch_status.is_open,
-        -- `covers_until` is the time to which the batch moves the watermark. A build that ended before it had read all
-        -- rows must not move it.
+        -- A build that ended before it had read all rows must not move the watermark.
         covers_until = CASE WHEN built_at IS NOT NULL OR batch_status.is_open THEN covers_until END,
         -- Rows that the builder dropped need no attention if the whole file is owed again.
         rows_dropped = CASE WHEN isempty(batch_status.held) THEN 0 ELSE rows_dropped END,
@@ -185,8 +175,6 @@ COMMENT ON FUNCTION reopen_rows IS
     'Reviews the batches of the delivery with the key of_key, after its recorded outcome was corrected or '
     'contradicted. Rows that may have arrived count as already sent at once, without waiting for the next build.';
 
--- Sequential scans are off, because a plan that was cached while the tables were small would scan a whole table for
--- each batch.
 CREATE FUNCTION update_owed_rows(of_ledger integer) RETURNS boolean LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     batch row_batches;

@@ -1,16 +1,12 @@
--- Lets people find a row by its key, or by a column that its query lists under `find_by`. A search term is the digest
--- of such a column's name and value; the values themselves are not stored.
---
--- `row_records` has the ledgers, and `row_debts` the owed rows. A batch is the rows of one query in one build, skip or
--- balance.
+-- Lets people find a row by its key, or by a column that its query lists under `find_by`.
 
 CREATE FUNCTION note_search_terms(of_batch bigint, columns text[], terms uuid[], keys uuid[]) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     this_batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
 BEGIN
-    -- `searchable_since` maps each find_by column to the time since which its values are recorded. It is rewritten only
-    -- if the set of columns has changed, so that most calls do not lock the ledger.
+    -- `searchable_since` is rewritten only if the set of columns has changed, so that most calls do not lock the
+    -- ledger.
     UPDATE row_records
     SET searchable_since = (
         SELECT jsonb_object_agg(name, coalesce(searchable_since -> name, to_jsonb(this_batch.began_at)))
@@ -41,8 +37,6 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 ROWS 2 AS $$
 BEGIN
     RETURN QUERY
-    -- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it runs as written, and looks
-    -- up each batch by its id.
     SELECT batch.*
     FROM (
         SELECT batch_id FROM entries_of_row(key_digest)

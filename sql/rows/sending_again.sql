@@ -1,19 +1,9 @@
 -- A row that may have arrived is sent again only after a person decides so. This file records and cancels such
 -- decisions. Rows are identified by the digests of their keys (`keys`).
 --
--- The tables and result codes call the decision a release. It is stored as a batch of the kind `'release'`, to which
--- `row_entries.released_by` points. The entry is then not current, so the row does not count as sent, and the next
--- build takes it.
---
--- `row_records` has the ledgers. A batch's `held` has the positions of its rows that have arrived or still may.
--- `row_debts` has the owed rows, and `carried_by` there is the batch whose file has the row now. An owed row is unsure
--- if it is late and the ledger cannot tell whether it was sent.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it runs as written, and looks up
--- each row by its key.
+-- The tables and result codes call the decision a release. After it, the row has no current entry, so it does not count
+-- as sent, and the next build takes it.
 
--- Sequential scans are off, because a plan that was cached while the tables were small would scan a whole table for
--- each row.
 CREATE FUNCTION mark_rows_to_send_again(of_ledger integer, keys uuid[], person text, why text) RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
@@ -30,8 +20,7 @@ BEGIN
     RETURNING id
     INTO decision_batch;
     -- A row that has arrived may still be listed as owed from before. Remove that, because the row is owed anew from
-    -- this decision. `payer` is the batch that has delivered the row. `+ 0` keeps the planner from using the index on
-    -- `carried_by`, so that rows are found by their keys.
+    -- this decision. `payer` is the batch that has delivered the row.
     DELETE FROM row_debts AS owed_row USING batches_delivering_owed_rows(of_ledger)
     WHERE key = ANY (keys) AND carried_by + 0 = payer AND owed_row.position <@ arrived;
     DELETE FROM changed_rows WHERE key = ANY (keys);

@@ -1,15 +1,5 @@
--- The details of single rows, for the page of one row and for the table of a file's refused and invalid rows.
---
--- A row is identified by the digest of its key. `row_records` has the ledgers. A batch is the rows of one query in one
--- build, or in one skip, by which a person marks rows as already sent or writes them off. A row has an entry for each
--- batch that has taken it, and the current entry is the one by which it counts as sent.
---
--- `row_debts` has the owed rows. Their reason (`why`) is 'due' (goes into the next file), 'bad' (invalid), 'held' (on
--- hold), 'late' (older than the lookback) or 'unsure' (late, and may have been sent). `words` has the values of a row's
--- key, `is_missing` means that the query no longer returns it, and `carried_by` is the batch whose file has it now.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it runs as written, with a lookup
--- by index.
+-- The details of single rows, for the page of one row and for the table of a file's refused and invalid rows. A row is
+-- identified by the digest of its key.
 
 CREATE FUNCTION row_in_file(
     of_job uuid, key_digest uuid, OUT query text, OUT amount text, OUT currency text, OUT is_skipped boolean
@@ -80,9 +70,6 @@ BEGIN
                  LATERAL (SELECT * FROM row_batches WHERE id = owed_row.batch_id OFFSET 0) AS origin
             WHERE key = key_digest AND carried_by IS NULL
         ),
-        -- A finding is what an answer says about one row, or about a group of rows (`is_group`). It belongs to a part,
-        -- the section of the answer that is about one file. A part has `returned_at` if it reports a bank's returns,
-        -- and `job_id` once it is matched to a job.
         'findings', ARRAY(
             SELECT jsonb_build_object(
                 'at', answer.listed_at,

@@ -1,20 +1,10 @@
 -- Finds the rows that a person's decision about a file or ledger would affect, and writes off refused rows.
 -- host/rules/src/verbs/ plans commands such as retry and give up from the counts and sums.
 --
--- `row_records` has the ledgers, `row_entries` the rows in files, and `row_debts` the owed rows. A row's current entry
--- is the one by which it counts as sent, and an entry has `released_by` if a person has decided to send its row again.
--- A batch is the rows of one query in one build, and its `held` has the positions of those that have arrived or still
--- may. A skip is a batch without a file, whose rows count as already sent. In `row_debts.why`, `'held'` has another
--- meaning: a person has put the row on hold.
---
 -- Under send = "all", every file has all rows of its query, so there is nothing to decide about single rows.
 -- filters_sent_rows is false for such a ledger. A job's delivery is found by main_delivery_key, which is its delivery
 -- key or, for a member of a set, that of the set.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it runs as written.
 
--- Sequential scans are off, because a plan that was cached while the tables were small would scan a whole table for
--- each row.
 CREATE FUNCTION refused_entries(of_job uuid, is_refused_whole boolean) RETURNS SETOF row_entries
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
 SET enable_seqscan = off AS $$
@@ -124,7 +114,6 @@ BEGIN
     FOR refused IN
         SELECT batch_id, array_agg(key) AS keys, array_agg(digest) AS digests, count(*)::integer
         FROM refused_entries(of_job, is_refused_whole)
-        -- `IS TRUE` keeps the planner from turning this test into a join.
         WHERE (key IN (SELECT unnest(selected))) IS TRUE
         GROUP BY batch_id
     LOOP
@@ -138,7 +127,6 @@ BEGIN
         RETURNING id
         INTO skip;
         UPDATE row_entries SET is_current = false WHERE key = ANY (refused.keys) AND is_current;
-        -- `was_passed` marks a batch from which a later one has taken rows.
         UPDATE row_batches SET was_passed = true WHERE id = refused.batch_id;
         INSERT INTO row_entries (key, digest, batch_id, position)
         SELECT key, digest, skip, place - 1
@@ -194,9 +182,8 @@ BEGIN
              ) AS one
     ),
     found AS (
-        -- This joins the rows with their amounts by grouping a union. That takes one pass, even if the planner
-        -- misjudges the sizes of the two lists. An amount comes from the delivery's latest batch in each ledger, or
-        -- else from the owed row.
+        -- This joins the rows with their amounts by grouping a union. An amount comes from the delivery's latest batch
+        -- in each ledger, or else from the owed row.
         SELECT joined.kind, record_id, key, coalesce(joined.amount, owed_row.amount) AS amount,
                coalesce(joined.currency, owed_row.currency) AS currency
         FROM (

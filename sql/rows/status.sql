@@ -1,15 +1,9 @@
 -- Derives the status of single rows, for balances and lookups. The column `standing` is that status.
 --
--- A row's current entry in the ledger (`row_entries`) names its batch and its position there. A batch is the rows of
--- one query in one build, or in one skip, by which a person marks rows as already sent or writes them off. Several jobs
--- can have a file with that batch's rows, such as the members of a set, replacements and resends. The status follows
--- from the outcomes of those jobs, and from the partner's answers to them.
---
--- `job_answers` sums up all answers to one job. An answer part (`answer_parts`) is the section of an answer that is
--- about one file. A finding (findings_about) is what such a part says about one row.
+-- A row's current entry names its batch and its position there. Several jobs can have a file with that batch's rows,
+-- such as the members of a set, replacements and resends. The status follows from the outcomes of those jobs, and from
+-- the partner's answers to them.
 
--- Sequential scans are off in these functions, because a plan that was cached while the tables were small would scan a
--- whole table for each row.
 CREATE FUNCTION files_of_batches(batches bigint[])
 RETURNS TABLE (
     id bigint, own_positions int4multirange, job uuid, standing text, has_refusals boolean,
@@ -27,8 +21,7 @@ BEGIN
                CASE WHEN summary.refused_rows > 0 THEN written_off_parts((carrier.job).id) END AS decided_parts,
                -- The partner has refused rows without saying which, so any row that no answer names may be one of them.
                -- That is so if its counts do not match the file or the rows that it names, if it refuses a group of
-               -- rows as a whole, or if it names no refused row. `accepts_the_rest` means that unnamed rows count as
-               -- accepted.
+               -- rows as a whole, or if it names no refused row.
                summary.result = 'partly_accepted'
                    AND NOT summary.accepts_the_rest
                    AND (
@@ -42,8 +35,6 @@ BEGIN
                    -- A skip takes effect only once it is finished, which sets `built_at`.
                    WHEN batch.kind = 'skip' THEN CASE WHEN batch.built_at IS NULL THEN 'owed' ELSE 'written_off' END
                    WHEN rows_outcome = 'pending' THEN 'on_its_way'
-                   -- `is_disputed` means that the partner has refused the whole file, and also accepted some or all of
-                   -- it.
                    WHEN rows_outcome = 'in_doubt' OR summary.is_disputed THEN 'in_doubt'
                    WHEN rows_outcome IS DISTINCT FROM 'arrived' THEN 'owed'
                    WHEN summary.result = 'refused' THEN 'refused'
@@ -62,8 +53,7 @@ BEGIN
                END AS standing
         FROM row_batches AS batch
         LEFT JOIN LATERAL (
-            -- `OFFSET 0` keeps the planner from merging a subquery into the outer query. Here, that makes it compute
-            -- the outcome once for each job.
+            -- `OFFSET 0` makes PostgreSQL compute the outcome once for each job.
             SELECT one.*, outcome_of_rows(one.job) AS rows_outcome FROM jobs_with_batch(batch) AS one OFFSET 0
         ) AS carrier ON true
         LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (carrier.job).id LIMIT 1) AS summary ON true
@@ -90,8 +80,7 @@ COMMENT ON FUNCTION files_of_batches IS
     'batch without a job, such as a skip, gets one row for all its positions. has_refusals says that the partner has '
     'refused single rows by name. status_of_rows describes the statuses, built_at and created_by.';
 
--- Hash joins are on for the final join of many rows with few files, even if the connection has them off. `OFFSET 0`
--- keeps the lookups of findings row by row.
+-- Hash joins are on for the final join of many rows with few files, even if the connection has them off.
 CREATE FUNCTION status_of_rows(keys uuid[])
 RETURNS TABLE (place bigint, standing text, digest bigint, built_at timestamptz, job uuid, created_by text)
 LANGUAGE plpgsql STABLE SET enable_hashjoin = on SET work_mem = '32MB' SET enable_seqscan = off AS $$
@@ -177,7 +166,6 @@ BEGIN
                    )
                ) IS TRUE AS is_unchanged
         FROM (
-            -- In the select list, unnest streams its rows. In FROM, it would store them first.
             SELECT generate_subscripts(keys, 1), unnest(keys), unnest(digests), unnest(amounts), unnest(currencies),
                    unnest(creations)
         ) AS one (place, key, digest, amount, currency, created)

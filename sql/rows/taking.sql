@@ -2,30 +2,12 @@
 -- take_rows for each chunk of the query's result, and then finish_rows. A skip, by which a person marks rows as already
 -- sent without a file, makes the same calls.
 --
--- `row_records` has one ledger for each query, and `record_id` is the id of a ledger. A batch (`row_batches`) is the
--- rows of one query in one build or skip. The build offers rows to the batch, as digests of their keys (`keys`) and of
--- their values (`digests`), and the batch takes those that are due by adding them to `row_entries`. Only one entry of a
--- key can be current. That unique index decides between concurrent builds. A row's position is its index in the query's
--- result, from 0, and its `place` is its index in one chunk, from 1.
+-- The build offers rows to its batch, as digests of their keys (`keys`) and of their values (`digests`), and the batch
+-- takes those that are due by adding them to `row_entries`. Only one entry of a key can be current. That unique index
+-- decides between concurrent builds. A row's `place` is its index in one chunk, from 1.
 --
--- The rule `send` says which rows are due: each row once ('once'), again when its values change ('changes'), or every
--- row in every file ('all'). These columns of a batch are used here:
--- - `held` has the positions of its rows that have arrived or still may, and `is_open` means that this is not settled.
---   `held` starts as every position, also those of rows that are never taken. So it is not empty during the build,
---   unless the batch has been abandoned. It is unrelated to the reason 'held' below.
--- - `is_whole` means that it is a file's batch that has read its whole query, and repeats no earlier file.
--- - `began_at` is just before the query's snapshot, and `built_at` is when the batch was finished.
--- - `since` is the :delivered_until that its query got, and `covers_until` is the time to which the watermark moves
---   once the batch has arrived. If that is null, the batch does not move the watermark.
--- - `repeats` lists the batches of an earlier file whose rows it must repeat exactly, and is otherwise null.
--- - `counts_debts` says that its rows become owed again if they do not arrive, and `has_debts` that it may have owed
---   rows.
--- - `has_returns` means that a bank has returned one of its payments.
---
--- `row_debts` has the owed rows that are not in the file of the build that found them. Their reason (`why`) is 'due'
--- (goes into the next file), 'bad' (invalid), 'held' (put on hold by a person), 'late' (older than the lookback) or
--- 'unsure' (late, and may have been sent already). An owed row is blocked, so that no build takes it, if it is unsure,
--- or if it is late or on hold and its values have not changed.
+-- An owed row is blocked, so that no build takes it, if it is unsure, or if it is late or on hold and its values have
+-- not changed.
 
 CREATE FUNCTION begin_rows(
     destination uuid, caller_rules jsonb, query_runs jsonb, of_job uuid, attempt uuid, person text, why text,
@@ -149,7 +131,7 @@ BEGIN
         RETURNING * INTO batch;
         begun := begun || jsonb_build_object(
             ledger.query, jsonb_build_object(
-                -- `record` is the ledger's id, and `secret` is the key with which the host computes digests.
+                -- `record` is the ledger's id.
                 'record', ledger.id,
                 'batch', batch.id,
                 'secret', encode(ledger.secret, 'hex'),
@@ -286,8 +268,7 @@ LANGUAGE sql STABLE AS $$
     LEFT JOIN LATERAL (
         SELECT batch_id, digest FROM public.row_entries WHERE row_entries.key = one.key AND is_current LIMIT 1
     ) AS entry ON true
-    -- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it runs as written. Here, it
-    -- makes PostgreSQL compute each verdict once, however often the caller uses it.
+    -- `OFFSET 0` makes PostgreSQL compute each verdict once, however often the caller uses it.
     OFFSET 0
 $$;
 COMMENT ON FUNCTION classify_offered_rows IS
@@ -315,7 +296,6 @@ COMMENT ON FUNCTION unsettled_batches_covered_by IS
 CREATE FUNCTION compare_with_earlier_files(this_batch row_batches, keys uuid[]) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     unsettled bigint[] := unsettled_batches_covered_by(this_batch);
-    -- The id of the last batch before a person confirmed the ledger after a restore, or null.
     last_before_restore bigint := (
         SELECT restored_after FROM row_records WHERE id = this_batch.record_id AND send = 'changes'
     );
@@ -346,7 +326,6 @@ BEGIN
              AND NOT was_lost_since(least(period_end, source_time, began_at))
        )
     THEN
-        -- `+ 0` keeps the planner from using the index on batch_id, so that each entry is found by its key.
         UPDATE row_entries
         SET digest = NULL
         WHERE key = ANY (keys) AND is_current AND batch_id + 0 <= last_before_restore AND digest IS NOT NULL;
@@ -406,7 +385,6 @@ BEGIN
     IF takes_all_new AND cardinality(keys) >= 1024 AND NOT EXISTS (SELECT FROM sample_of_rows(keys)) THEN
         BEGIN
             taken := ARRAY(SELECT generate_series(first_position, first_position + cardinality(keys) - 1));
-            -- In the select list, unnest streams its rows. In FROM, it would store them first.
             INSERT INTO row_entries (key, digest, batch_id, position)
             SELECT unnest(keys), unnest(digests), of_batch, unnest(taken);
         EXCEPTION WHEN unique_violation THEN
@@ -427,7 +405,7 @@ BEGIN
         -- blocked or past max_rows are recorded as owed, for a later file.
         --
         -- A row may already have a current entry in another batch, for example with older values. That entry must stop
-        -- being current before the new one is inserted. `was_passed` marks the batches with such a superseded entry.
+        -- being current before the new one is inserted.
         SELECT array_agg(place) FILTER (WHERE fits), array_agg(key) FILTER (WHERE fits AND holder IS NOT NULL),
                array_agg(DISTINCT holder) FILTER (WHERE fits AND holder IS NOT NULL),
                count(*) FILTER (WHERE verdict = 'defer'), array_agg(place) FILTER (WHERE NOT fits)
@@ -466,7 +444,6 @@ BEGIN
     END IF;
     PERFORM mark_owed_rows_seen(this_batch, keys, digests) WHERE has_owed_rows;
     PERFORM end_withdrawals(this_batch.record_id, keys) WHERE this_batch.repeats IS NULL;
-    -- `rows_left` counts the rows that were left owed, apart from the deferred ones.
     UPDATE row_batches
     SET rows_read = rows_read + cardinality(keys), rows_taken = rows_taken + coalesce(cardinality(taken), 0),
         rows_deferred = rows_deferred + deferred,
@@ -524,16 +501,14 @@ BEGIN
     WHERE id = of_batch AND rows_read = rows_offered AND NOT isempty(held)
     RETURNING * INTO this_batch;
     IF this_batch.is_whole THEN
-        -- `rows_gone` tells people how many rows of a waiting file the source no longer has.
         UPDATE row_batches SET rows_gone = greatest(0, rows_taken - rows_seen)
         WHERE id = ANY (unsettled_batches_covered_by(this_batch));
         PERFORM withdraw_unseen_rows(this_batch);
     END IF;
     IF this_batch.is_whole AND this_batch.may_lack_due_rows IS NULL THEN
-        -- The batch has read its whole query, so an owed row that it was not offered is missing from the source.
-        -- `seen_by` is the id of the latest batch that was offered the row, and `carried_by` that of a batch whose file
-        -- has it now. Late and unsure rows are exempt, because a build does not read that far back. The limit keeps
-        -- this statement short, and the next build marks further rows.
+        -- The batch has read its whole query, so an owed row that it was not offered is missing from the source. Late
+        -- and unsure rows are exempt, because a build does not read that far back. The limit keeps this statement
+        -- short, and the next build marks further rows.
         UPDATE row_debts
         SET is_missing = true
         WHERE ctid = ANY (ARRAY(

@@ -1,9 +1,5 @@
 -- A clash occurs when a scheduled run would produce the same file name as the schedule's previous file. The run is then
 -- skipped. `last_occurrence` does not advance, so the next run also covers the skipped run's period.
---
--- In `schedules`, `last_occurrence` is the time of the last run, and no run up to `since` is due. `left_out` explains
--- the last skipped run. `repeated_clash` is set if the schedule's own times give several runs the same name, which
--- needs a person. The active version of a destination is the row of `destination_versions` that has `in_force_since`.
 
 CREATE FUNCTION skip_run(
     of_chain uuid, host_version text, seen_since timestamptz, previous timestamptz, run timestamptz, why text,

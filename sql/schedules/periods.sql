@@ -1,11 +1,5 @@
--- An open period is a period of a schedule that got no job, for example because its delivery key was taken. It stays in
--- `open_periods` until a person sends or skips it. `chain` identifies the schedule, even across a rename.
---
--- `known_system` and `known_timeline` identify the database in which a row was written. history_is_known is false for
--- them if a restore or failover may have lost commits since.
---
--- history_is_known(NULL, ..., true) is false for a table row whose later changes a restore or failover may have lost.
--- NULL says that the row is not a job, and the last argument (as_proof) then has no effect.
+-- An open period is a period of a schedule that got no job, for example because its delivery key was taken. It stays
+-- open until a person sends or skips it.
 
 CREATE FUNCTION flag_open_periods(destination uuid) RETURNS void LANGUAGE sql
 BEGIN ATOMIC

@@ -1,9 +1,5 @@
 -- A scheduled job must run the queries that were active when it was created. If they change while the job is queued, it
--- waits until a person approves the new ones. `scheduled_jobs.query_digest` identifies the queries that a job is bound
--- to.
---
--- The active version is the row of `destination_versions` that has `in_force_since`. `chain` identifies a schedule,
--- even across a rename, and `scope_keys` are the names of the parameters that the schedule gave the job.
+-- waits until a person approves the new ones.
 
 CREATE FUNCTION awaits_query_approval(binding scheduled_jobs) RETURNS boolean
 LANGUAGE sql STABLE
@@ -66,7 +62,6 @@ BEGIN
     INSERT INTO scheduled_jobs (job_id, destination_id, chain, scope_keys, query_digest)
     SELECT NEW.id, earlier.destination_id, earlier.chain, earlier.scope_keys,
            coalesce(
-               -- `standing_order_id` is set for an automatic retry.
                CASE WHEN NEW.standing_order_id IS NULL THEN queries_for_earlier_period(earlier.chain) END,
                earlier.query_digest
            )

@@ -2,22 +2,8 @@
 -- try to start it.
 --
 -- A run covers the period from the previous run (`last_occurrence`) to its own time, so a schedule's periods form a
--- chain without gaps. `chain` is the id of that sequence, and survives a rename. No run before `since` is due. A
--- schedule that is removed keeps its position in `removed_schedules`, so that a later schedule can continue its chain.
--- `known_system` and `known_timeline` identify the database in which the position was recorded. After a restore they
--- differ from the current ones, and the schedule stops until it is resumed.
---
--- `schedules` and `removed_schedules` also have these columns:
--- - `began_at` is when the chain was begun, and `first_start` is where its first period started. That is null before
---   the first run, and -infinity if it is not known.
--- - `earliest_start` is a lower bound for the first period, set when a person closed an earlier chain (`closed`).
--- - `returned_at` is when the chain last came back from `removed_schedules`, other than by a rename.
---
--- A destination's active version is the row of `destination_versions` that has `in_force_since`, and its `query_digest`
--- identifies its queries.
---
--- history_is_known(NULL, ..., true) is false for a table row whose later changes a restore or failover may have lost.
--- NULL says that the row is not a job, and the last argument (as_proof) then has no effect.
+-- chain without gaps. A schedule that is removed keeps its position in `removed_schedules`, so that a later schedule
+-- can continue its chain. After a restore, a schedule stops until it is resumed.
 
 CREATE FUNCTION adds_no_runs(before jsonb, after jsonb) RETURNS boolean
 LANGUAGE sql IMMUTABLE
@@ -52,7 +38,6 @@ DECLARE
     -- This identifies the schedules that the current transaction has removed or restored. It is not used as a time.
     this_transaction CONSTANT timestamptz := transaction_timestamp();
 BEGIN
-    -- A destination has a row in `retirements` while it is retired.
     UPDATE retirements SET schedules = definitions WHERE destination_id = destination;
     IF FOUND THEN
         RETURN;

@@ -4,9 +4,7 @@
 -- with its own delivery key whose `member_of` refers to the set's original job. That job's id also identifies the set,
 -- and is what the parameter of_set means.
 --
--- A file's place is its number in the sending order, from 1. `standing_order_id` marks a replacement that an automatic
--- retry created, as opposed to a person's retry. `delivery_forgotten` marks a job that a person closed as delivered
--- after a restore had lost its attempt.
+-- A file's place is its number in the sending order, from 1.
 
 CREATE FUNCTION is_discarded(member export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -14,7 +12,6 @@ BEGIN
         SELECT FROM public.export_jobs AS rebuild
         WHERE rebuild.tenant_id = member.tenant_id
           AND rebuild.delivery_key = public.main_delivery_key(member)
-          -- `builds_anew` marks a replacement that builds new files instead of sending the kept ones.
           AND rebuild.builds_anew
           AND rebuild.created_at > member.created_at
     );
@@ -114,8 +111,8 @@ DECLARE
     key text := set_job.delivery_key || '/'
         || (SELECT count(*) + 1 FROM export_jobs WHERE member_of = of_set AND replaces_job_id IS NULL);
 BEGIN
-    -- A member inherits the set's `not_after`, unless a person has retried the set. `partner_key` is the key that file
-    -- names and acknowledgments show, which is the set's.
+    -- A member inherits the set's `not_after`, unless a person has retried the set. File names and acknowledgments show
+    -- the set's key.
     INSERT INTO deliveries (
         tenant_id, delivery_key, original_job_id, not_after, partner_key, position_in_set, resend_reason
     )

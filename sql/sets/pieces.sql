@@ -1,9 +1,8 @@
 -- The status of pieces, and how they end or are canceled. A piece is one of the deliveries into which a job, the run,
--- has divided its rows. `piece_of` refers to the run's original job. Each piece has its own batch of rows in the ledger
--- (`row_batches`). sql/pieces/ creates the pieces and completes the run.
+-- has divided its rows. Each piece has its own batch of rows in the ledger (`row_batches`). sql/pieces/ creates the
+-- pieces and completes the run.
 --
 -- wake_set and jobs_of_set (members.sql) also work for a run, which they treat as a set with a single job.
--- `delivery_forgotten` marks a job that a person closed as delivered after a restore had lost its attempt.
 
 CREATE FUNCTION status_of_piece(job export_jobs) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -20,8 +19,6 @@ BEGIN
           AND (
               created_at > job.created_at
               OR EXISTS (
-                  -- OFFSET 0 keeps PostgreSQL from merging a subquery into a join, so that it stays an index lookup for
-                  -- each row.
                   SELECT FROM cancellation_requests
                   WHERE tenant_id = one.tenant_id AND job_id = one.id AND recorded_at > job.created_at
                   OFFSET 0
@@ -104,9 +101,8 @@ COMMENT ON FUNCTION is_queued_piece IS
 
 CREATE FUNCTION end_piece(piece export_jobs, former_status text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    -- Close the batch at once if all its rows have arrived, which means that `held`, the positions of the rows that
-    -- have arrived or still may, covers every position. The next build would do that too, but until then every report
-    -- would have to examine each piece. So a batch that is locked can be skipped.
+    -- Close the batch at once if all its rows have arrived. The next build would do that too, but until then every
+    -- report would have to examine each piece. So a batch that is locked can be skipped.
     UPDATE row_batches SET is_open = false
     WHERE (former_status, piece.status) = ('Delivering', 'Completed')
       AND id = (SELECT id FROM row_batches WHERE job_id = piece.id AND held = '{[0,)}' FOR NO KEY UPDATE SKIP LOCKED);

@@ -1,10 +1,5 @@
 -- Retires a destination, and undoes that when it is enabled again. A retired destination is disabled, has no schedules,
 -- has no deadlines for files and accepts no new jobs. Whatever it still owes the partner continues to be reported.
---
--- `expected_files` has those deadlines: the times by which `[destination.expected]` says that a file must be sent to
--- the partner. `retirements` stores them and the schedules for the undoing. A `chain` identifies a schedule's sequence
--- of periods, and `last_occurrence` is its last run. `removed_schedules.closed` means that the time after that run
--- needs no file. `looks` has the planned checks of the partner's server.
 
 CREATE FUNCTION awaited_answers(destination uuid, OUT files bigint, OUT until timestamptz) LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -154,8 +149,7 @@ BEGIN
                        EXISTS (SELECT FROM open_periods WHERE destination_id = retired.id AND closed_at IS NULL)
                    ),
                    (
-                       -- `attention_why` is an error at the destination that a person must fix. Answers are still
-                       -- fetched after a retirement, so they are a concern only if that may not work.
+                       -- Answers are still fetched after a retirement, so they are a concern only if that may not work.
                        'awaited_answers', attention_why,
                        (
                            attention_since IS NOT NULL

@@ -2,14 +2,10 @@
 -- The active version determines the schedules and rules for all hosts, so a host with outdated files must not bring an
 -- older version back. docs/reference/destinations.md has the rules, under "Hosts with different bundles".
 --
--- `destination_versions` has every version that a host has served, and `in_force_since` marks the active one.
--- `chosen_at` is when a version first became active or a person last edited the files into it, and `was_edited` means
--- that such an edit was seen. `revision` is the number in partner.toml, or 0 if it has none. `served_versions` has the
--- version that each host uses, and the directory that it reads. "Protection" means encryption, signing and approval.
+-- "Protection" means encryption, signing and approval.
 --
 -- The parameter `version` is the version that a host presents, as JSON with the columns of `destination_versions` and
--- its `schedules`. `digest` identifies a version, `description` has its settings as flat keys, and `receiver` is the
--- address to which it delivers. `this_host` is the calling host, and `host_directory` its partners directory.
+-- its `schedules`. `this_host` is the calling host, and `host_directory` its partners directory.
 
 CREATE FUNCTION add_version(version jsonb) RETURNS destination_versions LANGUAGE sql
 BEGIN ATOMIC
@@ -253,7 +249,7 @@ BEGIN
     PERFORM sync_schedules(stored.destination_id, version -> 'schedules');
     -- A schedule that a newer version had removed must not run again merely because that version's hosts are down.
     -- Other schedules may have exported its rows since. Setting `known_system` to 0 makes it wait for a person, as
-    -- after a restore. `returned_at` is when the schedule came back from `removed_schedules`.
+    -- after a restore.
     UPDATE schedules
     SET known_system = 0
     WHERE destination_id = stored.destination_id
@@ -265,8 +261,8 @@ BEGIN
     removed := ARRAY(SELECT name FROM removed_schedules
                      WHERE destination_id = stored.destination_id AND removed_at = this_transaction ORDER BY name);
 
-    -- `query_digest` identifies the queries with which a period's file must be built. Jobs and open periods from before
-    -- the upgrade that added it have none. They belong to the revision that the database had at that upgrade.
+    -- Jobs and open periods from before the upgrade that added `query_digest` have none. They belong to the revision
+    -- that the database had at that upgrade.
     IF stored.revision = (SELECT revision FROM destinations WHERE id = stored.destination_id) THEN
         UPDATE scheduled_jobs
         SET query_digest = stored.query_digest

@@ -11,7 +11,6 @@ BEGIN
              ELSE 'job.ended' END,
         job.tenant_id, job.destination_id, job.id,
         jsonb_strip_nulls(jsonb_build_object(
-            -- `member_of` is the job's set, `piece_of` its run, and `resends` the job whose file it sends again.
             'status', job.status, 'failure_reason', job.failure_reason, 'delivery_key', job.delivery_key,
             'member_of', job.member_of, 'piece_of', job.piece_of, 'resends', job.resends,
             -- This is the id of the automatic retry that will replace the failed job, or may still do so.

@@ -1,17 +1,12 @@
 -- Reads the facts about a delivery as JSON. codes.sql lists these facts, and derives the delivery's state from them.
 --
 -- A delivery key can have several jobs: the original and its replacements. In a set, each file but the last is sent by
--- a member, which is a job with a key of its own (`member_of`). The set's own job sends the last file. A job with
--- `resends` repeats the file of an earlier delivery on purpose. A delivery with `last_piece` is a run, and its pieces
--- have `piece_of`.
+-- a member, which is a job with a key of its own (`member_of`). The set's own job sends the last file.
 --
--- A row of `problems` tracks a delivery that needs attention. To dismiss it is to give the delivery up: it is then
--- closed as 'dismissed', and `state` and `job_id` say what the person saw. `raised_at` is when something last went
--- wrong. A problem with `is_about_rows` concerns only owed rows, and says nothing about the file.
+-- To dismiss a problem is to give its delivery up.
 --
--- A contradiction is an event 'job.contradicted', whose detail has the status that it contradicts. `job_answers` sums
--- up the partner's answers about each job. "Refused" means by the partner, except in `is_refused`, which means by an
--- approver.
+-- A contradiction is an event 'job.contradicted', whose detail has the status that it contradicts. "Refused" means by
+-- the partner, except in `is_refused`, which means by an approver.
 
 CREATE FUNCTION contradicted_job(tenant uuid, of_key text, keys text[]) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -59,7 +54,6 @@ BEGIN
     SELECT * INTO main_job FROM export_jobs
     WHERE tenant_id = delivery.tenant_id AND delivery_key = delivery.delivery_key
     ORDER BY status = 'Completed' DESC, status = 'OutcomeUnknown' DESC, created_at DESC LIMIT 1;
-    -- `delivery_forgotten` marks a job that a person closed as delivered after a restore.
     IF is_set AND main_job.status NOT IN ('Canceled', 'Stopped') AND NOT main_job.delivery_forgotten THEN
         first_missing := (
             SELECT file.job
@@ -97,7 +91,6 @@ BEGIN
         RETURN jsonb_build_object(
             'progress', 'under_way',
             'is_queued', lead_job.status = 'Queued',
-            -- `standing_order_id` is set if an automatic retry has created the replacement.
             'is_manual_retry', lead_job.replaces_job_id IS NOT NULL AND lead_job.standing_order_id IS NULL
                 AND last_problem.id IS NOT NULL AND last_problem.closed_at IS NULL
         );
@@ -195,8 +188,7 @@ BEGIN
             WHERE answered.result = 'partly_accepted'
         );
     END IF;
-    -- Finds the file whose rows the partner has refused most recently, among those that still need a decision. `OFFSET
-    -- 0` makes the planner look up each job's answer by index, before it calls the function.
+    -- Finds the file whose rows the partner has refused most recently, among those that still need a decision.
     IF contradicted IS NULL AND (lead_job.status = 'Completed' OR is_abandoned_set) THEN
         SELECT one.id
         INTO partly_refused
@@ -220,8 +212,6 @@ END $$;
 COMMENT ON FUNCTION file_facts IS
     'Returns the facts about the file or set of a delivery key, without those about the rows that it owes.';
 
--- Sequential scans are off because PostgreSQL caches the plan. A plan that was made while the tables were small would
--- scan a whole table once for each batch.
 CREATE FUNCTION row_facts(tenant uuid, of_key text, has_failed boolean) RETURNS text
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 DECLARE
@@ -229,7 +219,6 @@ DECLARE
     owes boolean := false;
 BEGIN
     FOR batch IN SELECT * FROM batches_of_delivery(tenant, of_key) LOOP
-        -- `rows_dropped` counts rows that the builder received, but did not report as written.
         IF NOT has_failed AND (batch.rows_dropped > 0 OR EXISTS (SELECT FROM rows_owed_by(batch) WHERE needs_person))
         THEN
             RETURN 'need_person';

@@ -1,12 +1,6 @@
 -- Lists unfinished work: open problems, things that wait for a person, and deliveries that were never sent.
 --
--- A row of `problems` tracks one delivery that needs attention. If it has no delivery key, it is about an expected file
--- for which no job was created, and its state is 'missing'.
---
 -- codes.sql explains the states. To announce a problem is to write the event that tells people about it.
---
--- history_is_known(NULL, ..., true) is false for a table row whose later changes a restore or failover may have lost.
--- NULL says that the row is not a job, and the last argument (as_proof) then has no effect.
 
 CREATE VIEW open_problems AS
 SELECT problem.id, problem.tenant_id, coalesce(job.destination_id, problem.destination_id) AS destination_id,
@@ -31,14 +25,12 @@ GRANT SELECT ON open_problems TO waybill_api, waybill_corrector, waybill_reader,
 CREATE VIEW waiting_for_people AS
 -- An export that is empty or unusually small waits for an approval.
 SELECT 'small_export'::text AS kind, job.destination_id, job.id AS job_id, job.delivery_key AS subject
--- `small_exports` has a row for each such job. An edit of the job voids it, by raising the job's version. With `skip`,
--- the job ends without a file instead of waiting.
 FROM small_exports AS small
 JOIN export_jobs AS job ON job.id = small.job_id AND job.version = small.version
 WHERE job.status = 'Queued' AND NOT small.skip AND small.approved_by IS NULL
 UNION ALL
 -- The destination delivers its files in order, and the job at the head of that order (`job_blocking_order`) has ended
--- undelivered and blocks the later ones. `OFFSET 0` makes the planner look up that one job by its id.
+-- undelivered and blocks the later ones.
 SELECT 'order_blocked', ordered.id, job.id, job.delivery_key
 FROM destinations AS ordered,
      job_blocking_order(ordered.id) AS holder,

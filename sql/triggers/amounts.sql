@@ -1,11 +1,6 @@
 -- Keeps `row_sums` up to date with every change of `row_amounts`, so that a file's total can be shown without reading
 -- its rows.
---
--- `row_amounts` has the amount of each row in a batch of the ledger. `row_sums` has their subtotals, for each chunk of
--- 1,024 positions, each currency and each number of decimal places.
 
--- Sequential scans are off because PostgreSQL caches the plan, and one that was made while `row_sums` was small would
--- scan the whole table each time.
 CREATE FUNCTION update_row_sums() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off AS $$

@@ -4,8 +4,7 @@
 -- There are two triggers that choose what to call, instead of one trigger for each function, because PostgreSQL parses
 -- and plans the WHEN clause of every trigger again for each statement.
 --
--- Cutoff 2 is the change from Running to Delivering. Setting `publish_intended_at` is the publish fence, and `version`
--- rises when a job is edited.
+-- Cutoff 2 is the change from Running to Delivering.
 
 CREATE FUNCTION guard_delivery() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

@@ -18,9 +18,8 @@ BEGIN
        AND state_of_file(file_facts(NEW.tenant_id, main_delivery_key(this_job))) IN ('dismissed', 'delivered') THEN
         RETURN NULL;
     END IF;
-    -- If a problem is already open, the update locks it and sets `raised_at`, the time when something last went wrong.
-    -- That keeps `close_problems` from closing it because of the state that the delivery had before this event.
-    -- Clearing `is_about_rows` says that the problem concerns the file, and not only its owed rows.
+    -- If a problem is already open, the update locks it and sets `raised_at`. That keeps `close_problems` from closing
+    -- it because of the state that the delivery had before this event.
     INSERT INTO problems (tenant_id, destination_id, delivery_key)
     VALUES (NEW.tenant_id, NEW.destination_id, main_delivery_key(this_job))
     ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE

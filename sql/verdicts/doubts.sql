@@ -1,13 +1,7 @@
 -- Reasons to doubt how an answer was read.
 --
--- When a reader changes, stored answers are read again, and `answer_differences` lists what the second reading
--- understood differently. And when a partner names rows by labels, such as line numbers, the labels in `row_labels` may
--- point to the wrong rows.
---
--- A job's verdict (`job_answers`) combines all its answers. `is_disputed` there means that the partner has both refused
--- and accepted the file. `answers.needs_person` is true until a person dismisses an answer that needs attention.
---
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
+-- When a reader changes, stored answers are read again, and the second reading may understand them differently. And
+-- when a partner names rows by labels, such as line numbers, the labels may point to the wrong rows.
 
 CREATE FUNCTION answer_with_differences(of_job uuid) RETURNS uuid
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -61,7 +55,6 @@ LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 DECLARE
     file_hash bigint := file_hash_prefix(job);
 BEGIN
-    -- `row_batches.held` has the positions of the batch's rows that have arrived or still may.
     RETURN EXISTS (
         SELECT FROM rows_in_file_of(job) AS in_file,
                LATERAL (SELECT in_file.positions * held FROM row_batches WHERE id = in_file.batch_id) AS sent (places),
@@ -85,7 +78,7 @@ DECLARE
     built timestamptz := (SELECT min((SELECT began_at FROM row_batches WHERE id = batch_id)) FROM rows_in_file_of(job));
     numbering record;
 BEGIN
-    -- `row_key` is set only for a refused row that the partner named by a label.
+    -- The doubts apply only if the partner has named a refused row by a label.
     IF NOT EXISTS (
         SELECT FROM answer_parts AS part
         JOIN answer_rows ON part_id = part.id
@@ -94,7 +87,7 @@ BEGIN
         RETURN NULL;
     END IF;
     -- Compare the setting `row_numbers`, which says how the file's rows are numbered, in two versions of the
-    -- destination: the one with which the file was built, and the active one (`in_force_since` is set).
+    -- destination: the one with which the file was built, and the active one.
     SELECT (array_agg(setting ORDER BY chosen_at DESC) FILTER (WHERE chosen_at <= built))[1] AS of_file,
            min(setting) FILTER (WHERE in_force_since IS NOT NULL) AS in_force
     INTO numbering

@@ -1,13 +1,4 @@
--- What the stored answers say about a job's file and each of its rows.
---
--- A part (`answer_parts`) holds what one answer says about one delivery. `answer_rows` has its findings, each about a
--- row or a group of rows that is identified by a digest. `job_answers` has the verdict, which combines all answers to a
--- job. Answers are ordered by `listed_at`, the time at which a host first saw them.
---
--- A digest is a hash of the row's key, or of the partner's identifier for a group. A group is several rows that the
--- partner names only together. A finding's `result` is accepted, refused, or received (the partner has the row, but has
--- not decided on it). A part's `file_result` and a verdict's `result` are for the whole file, and can also be
--- partly_accepted. `code` and `reason` are the partner's own.
+-- What the stored answers say about a job's file and each of its rows. Answers are ordered by `listed_at`.
 --
 -- A row is mentioned if the answer's text contains its key although the reader reported nothing about it. It is stored
 -- as received, with the code 'mentioned without a result' (see sql/answers/mentions.sql).
@@ -33,7 +24,6 @@ GRANT EXECUTE ON FUNCTION parts_of_job TO PUBLIC;
 CREATE FUNCTION was_accepted_by_hand(job uuid) RETURNS boolean LANGUAGE sql STABLE
 BEGIN ATOMIC
     SELECT EXISTS (
-        -- `grouped_by` is 'person' for the part of a statement that a person has recorded.
         SELECT FROM public.answer_parts WHERE job_id = job AND grouped_by = 'person' AND file_result = 'accepted'
     );
 END;
@@ -101,7 +91,6 @@ COMMENT ON FUNCTION row_verdicts IS
     'that first refused it or in a later one.';
 GRANT EXECUTE ON FUNCTION row_verdicts TO PUBLIC;
 
--- Sequential scans are off because a plan cached while the tables were small would scan a whole table for each row.
 CREATE FUNCTION verdict_of_row(
     of_job uuid, key_digest uuid, OUT result text, OUT code text, OUT reason text, OUT is_disputed boolean
 )
@@ -134,7 +123,6 @@ BEGIN
     ELSIF of_row.result IN ('refused', 'accepted') OR (of_row.result = 'received' AND of_file.pending_rows > 0) THEN
         SELECT of_row.result, of_row.code, of_row.reason INTO result, code, reason;
     ELSIF of_file.job_id IS NOT NULL THEN
-        -- `accepts_the_rest` says that the rows which no answer names count as accepted.
         result := CASE WHEN of_file.accepts_the_rest THEN 'accepted' ELSE 'received' END;
     END IF;
 END $$;

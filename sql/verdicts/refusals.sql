@@ -1,24 +1,12 @@
 -- Which rows the partner has refused or returned, and which of those still need a person's decision. A person either
 -- has a refused row sent again, or writes it off.
 --
--- - A part (`answer_parts`) holds what one answer says about one delivery. `returned_at` is set if its refusals are
---   payments that a bank returned. `job_answers` has the combined verdict of all answers to a job.
--- - The ledger has an entry (`row_entries`) for each row of a batch, which is the rows of one build. `is_current` marks
---   the entry by which the row counts as sent. `released_by` is set once a person has decided to send the row again.
---   `record_id` identifies the ledger.
--- - A person writes off all open refusals of a delivery by dismissing its problem (`problems`). Writing off a single
---   row instead gives it an entry in a batch of the kind 'skip'.
--- - A dismissed problem keeps the `state` that the delivery had: 'rows_refused' for a partly accepted file, or
---   'contradicted' for a delivered file that the partner then refused. It is stored under the job's delivery key, or
---   that of its set (main_delivery_key).
--- - `answer_rows` has a part's findings about single rows, or about a group of rows that the partner names only
---   together (`is_group`). A row is identified by a digest, which is a hash of its key, and findings_about returns all
---   findings about it. A refusal is disputed if the partner has also accepted the row or file.
+-- A person writes off all open refusals of a delivery by dismissing its problem. The dismissed problem keeps the state
+-- that the delivery had: 'rows_refused' for a partly accepted file, or 'contradicted' for a delivered file that the
+-- partner then refused. It is stored under the job's delivery key, or that of its set (main_delivery_key). Writing off
+-- a single row instead gives it an entry in a batch of the kind 'skip'.
 --
--- `OFFSET 0` keeps the planner from merging a subquery into the outer query, so that it stays an index lookup.
---
--- Several functions turn sequential scans off, because a plan cached while the tables were small would scan a whole
--- table for each row.
+-- A row is identified by the digest of its key. A refusal is disputed if the partner has also accepted the row or file.
 
 CREATE FUNCTION parts_with_returns(job uuid) RETURNS SETOF bigint LANGUAGE sql STABLE AS $$
     SELECT id FROM public.answer_parts WHERE job_id = job AND returned_at IS NOT NULL
@@ -94,7 +82,6 @@ DECLARE
     written_off_until timestamptz := refusals_written_off_until(of_job);
 BEGIN
     RETURN (
-        -- `refused_at` is since when a part refuses rows of its job. It is null for parts from before version 0.4.0.
         SELECT array_agg(id) FILTER (
             WHERE coalesce(refused_at, (SELECT read_at FROM answers WHERE id = answer_id)) <= written_off_until
         )
@@ -199,10 +186,9 @@ BEGIN
           AND (
               verdict.is_disputed
               OR verdict.disputed_rows > 0
-              -- If the partner has refused rows without naming them, any row may be meant. That includes
-              -- `counts_disagree`: it counts fewer rows than the file had, or more refusals than it names. The refusal
-              -- then stays open while any row of the file still counts as sent, and always under send = "all" (not
-              -- filters_sent_rows).
+              -- If the partner has refused rows without naming them, any row may be meant. That includes counts that do
+              -- not fit. The refusal then stays open while any row of the file still counts as sent, and always under
+              -- send = "all" (not filters_sent_rows).
               OR (
                   (verdict.refused_groups > 0 OR verdict.refused_rows = 0 OR verdict.counts_disagree)
                   AND (
@@ -231,8 +217,7 @@ DECLARE
 BEGIN
     -- No row may still count as sent by this file, unless it is written off. If a person marked rows to be sent again,
     -- that must have happened after the last contradiction, in a batch that tracks owed rows (`counts_debts`). An entry
-    -- that is neither current nor marked is superseded by a newer version of its row. `was_passed` says that a later
-    -- batch has taken or marked one of the batch's rows.
+    -- that is neither current nor marked is superseded by a newer version of its row.
     RETURN (
         SELECT coalesce(
             NOT bool_or(is_current AND is_refused_in((SELECT written_off_parts(of_job)), entry.key) IS NOT TRUE)

@@ -6,9 +6,15 @@ use std::path::Path;
 pub fn definitions(repository: &Path) -> anyhow::Result<Vec<(String, String)>> {
     let mut found = Vec::new();
     for subject in std::fs::read_dir(repository.join("sql"))? {
-        let subject = subject?;
-        for file in std::fs::read_dir(subject.path())? {
+        let subject = subject?.path();
+        if !subject.is_dir() {
+            continue;
+        }
+        for file in std::fs::read_dir(subject)? {
             let file = file?.path();
+            if file.extension().is_none_or(|extension| extension != "sql") {
+                continue;
+            }
             let place = file.strip_prefix(repository)?.with_extension("");
             for source in std::fs::read_to_string(&file)?.split("\nCREATE ") {
                 let Some(rest) = source.strip_prefix("FUNCTION ").or(source.strip_prefix("VIEW ")) else { continue };

@@ -19,7 +19,8 @@ HEAD = """\
 """
 
 ENTRY = re.compile(r"^--\n-- Name: (.*); Type: (.*); Schema: .*\n--\n", re.MULTILINE)
-COMMENT = re.compile(r"COMMENT ON (?:COLUMN \S+\.(\w+)|.*?) IS '(.*)';", re.DOTALL)
+# pg_dump quotes a column's name if it is a keyword, such as "position".
+COMMENT = re.compile(r"""COMMENT ON (?:COLUMN \S+\."?(\w+)"?|.*?) IS '(.*)';""", re.DOTALL)
 GRANT = re.compile(r"GRANT (\S+) ON (TABLE|FUNCTION) .* TO (\w+);")
 DEFAULT_SEQUENCE = re.compile(r" \(\s+SEQUENCE NAME \S+\s+START WITH 1\s+INCREMENT BY 1\s+NO MINVALUE\s+NO MAXVALUE\s+CACHE 1\s+\)")
 WRITTEN_KINDS = ["TABLE", "TYPE"]
