@@ -11,38 +11,60 @@ BUILT_PROGRAM = $(CURDIR)/target/$(PROFILE:dev=debug)/waybill
 # What `cargo clippy -- -D warnings` sets. With it, `cargo doc` takes our crates as clippy has checked them, and does not check them again.
 AS_CLIPPY = RUSTC_WORKSPACE_WRAPPER=$$(rustc --print sysroot)/bin/clippy-driver CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__
 
-help: ## This list.
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1|\2/' | column -t -s '|'
+# The headings of `make help`, in order. A target with a description that is not named here is listed last.
+define HELP_HEADINGS
+Every day: quick check test lint prepare demo
+More tests and checks: test-rest test-installed test-all upgrade-check plan-check examples rustdoc deny advisories
+Tests that inject failures: simulation ledger-simulation crash-matrix chaos fuzz mutants-sql
+Other long checks: mysql-check large-object-check scale-check
+Benchmarks: bench bench-quick bench-api bench-edit bench-console
+Packages and releases: package dist dist-check chart-check screenshots
+Set-up: services clean-services plugins
+endef
+
+help: export HEADINGS = $(HELP_HEADINGS)
+help:
+	@awk -F ':.*## ' ' \
+	    function show(name) { printf "  make %-19s %s\n", name, about[name]; delete about[name] } \
+	    /^[a-z-]+:.*## / { about[$$1] = $$2 } \
+	    END { \
+	        groups = split(ENVIRON["HEADINGS"], group, "\n"); \
+	        for (g = 1; g <= groups; g++) { \
+	            split(group[g], part, ": "); print (g > 1 ? "\n" : "") part[1] ":"; \
+	            names = split(part[2], name, " "); for (n = 1; n <= names; n++) show(name[n]) \
+	        } \
+	        for (other in about) { if (!others++) print "\nOthers:"; show(other) } \
+	    }' $(MAKEFILE_LIST)
 
 program:
 	@tests/setup.sh demo
 	@cargo build --profile $(PROFILE) --bin waybill
 
-demo: ## Deliveries under failures, with private servers. ARGUMENTS=--keep leaves the console running.
+demo: ## Delivers files while servers and workers fail. ARGUMENTS=--keep leaves the console running.
 	@tests/setup.sh demo
 	@cargo run --profile $(PROFILE) --bin waybill -- demo $(ARGUMENTS)
 
-test: ## The core tests, which cover every guarantee, with their set-up.
+test: ## Sets up and runs the core tests, which cover every guarantee.
 	@tests/run.sh core $(PROFILE)
 
-test-rest: ## The other tests, except the long checks. Their set-up adds a browser, Node.js and further tools.
+test-rest: ## Runs the other tests, except the long checks. Their set-up adds a browser, Node.js and further tools.
 	@tests/run.sh rest $(PROFILE)
 
 test-installed: ## Installs the program, runs its demo without a compiler, and opens every page of the console in Chromium.
 	@tests/installed.sh $(PROFILE)
 
 test-all: PROFILE = release
-test-all: test test-rest chart-check ## Also further servers, a second PostgreSQL, Helm and plugins with libraries. Needs micromamba.
+test-all: test test-rest chart-check ## Also tests further servers, a second PostgreSQL, Helm, and plugins in other languages or with libraries. Needs micromamba.
 	@tests/wide.sh
 
-quick: ## Some tests after an edit: TESTS='--test suite functions::'. Needs nextest.
+quick: ## Runs some tests after an edit: TESTS='--test suite functions::'. Needs nextest.
 	@tests/quick.sh $(TESTS)
 
 upgrade-check: program ## Builds the latest release, migrates under its running host, recovers from its journal, and runs released plugins.
 	@tests/released/build.sh $(PROFILE)
 	@TEST_PROFILE=$(PROFILE) tests/long.sh --run-ignored only database::released_host:: database::released_plugins::
 
-check: ## Formatting, lints and unit tests of the crates that you changed, or of CRATES="store rules".
+check: ## Checks formatting, lints and unit tests of the crates that you changed, or of CRATES="store rules".
 	@tests/check.sh $(CRATES)
 
 package: ## A Debian package, in target/package. PROGRAM=PATH packs a program that is already built.
@@ -53,7 +75,7 @@ dist: package ## The tarball, the Debian and conda packages, the image, the SBOM
 	@tests/setup.sh dist
 	@deploy/dist.sh
 
-dist-check: dist ## Installs each in a new Debian root and delivers a file there, validates the SBOMs, and lints the workflows. Needs root.
+dist-check: dist ## Installs each download in a new Debian root and delivers a file, validates the SBOMs, and lints the workflows. Needs root.
 	@tests/setup.sh dist-check
 	@target/tools/actionlint/actionlint .github/workflows/*.yml
 	@deploy/dist-check.sh
@@ -104,18 +126,18 @@ bench: ## All of docs/reference/benchmarks.md, or some groups: ARGUMENTS="files 
 	@tests/setup.sh plugins
 	@tests/bench/run.sh $(ARGUMENTS)
 
-bench-quick: ## The same at small sizes.
+bench-quick: ## The same benchmarks at small sizes.
 	@tests/bench/run.sh --quick $(ARGUMENTS)
 
-bench-api: ## Creations a second over HTTP, beside pgbench.
+bench-api: ## Jobs created per second over HTTP, compared with pgbench.
 	@cargo build --release --bin waybill
 	@tests/bench/creations.sh
 
-bench-edit: ## From an edit of a plugin in JavaScript or Python to the result of its test.
+bench-edit: ## The time from an edit of a plugin in JavaScript or Python to the result of its test.
 	@cargo build --release --bin waybill
 	@python3 -B tests/bench/edit_loop.py target/release/waybill $(ARGUMENTS)
 
-bench-console: ## Pages at a million jobs, beside their limit.
+bench-console: ## The time of the console's pages at a million jobs, compared with their limit.
 	@cargo build --release --bin waybill
 	@tests/bench/console.sh
 
@@ -123,7 +145,7 @@ screenshots: ## Pictures of every page in target/screenshots, and those of docs/
 	@SCREENSHOTS=$$PWD/target/screenshots tests/installed.sh $(PROFILE)
 	@cp target/screenshots/{day,job}-light.png docs/pictures/
 
-mutants-sql: ## Takes each predicate of each SQL statement and function out and expects a test to fail. Long; goes on where it stopped.
+mutants-sql: ## Disables each condition of each SQL statement and function, and expects a test to fail. Resumes where it stopped.
 	@tests/setup.sh
 	@tests/setup.sh services
 	@cargo run --release --example mutants-sql -- $(ARGUMENTS)
@@ -145,7 +167,7 @@ clippy:
 	@cargo clippy --quiet --locked --manifest-path host/postgres/no-roots/Cargo.toml --target-dir target -- -D warnings
 	@plugins/lint.sh
 
-lint: clippy ## Formatting, lints and type checks of all languages; nothing is changed.
+lint: clippy ## Checks formatting, lints and types in all languages, and changes nothing.
 	@tests/setup.sh gate
 	@cargo fmt --all --check
 	@rustfmt --check --edition 2024 plugins/examples/*/*/src/lib.rs host/src/cli/plugin/template/rust/*.rs.txt host/postgres/no-roots/src/lib.rs
