@@ -13,6 +13,7 @@ mod console;
 mod database;
 pub mod demo;
 mod destination;
+mod help;
 mod holds;
 mod job;
 mod login;
@@ -62,7 +63,7 @@ static VERSION: LazyLock<String> =
 
 /// Deliver export files to business partners and record the outcome of each delivery.
 #[derive(Debug, Parser)]
-#[command(name = "waybill", version = VERSION.as_str(), propagate_version = true, max_term_width = 120)]
+#[command(name = "waybill", version = VERSION.as_str(), propagate_version = true, max_term_width = help::WIDEST)]
 struct Cli {
     #[command(flatten)]
     common: Common,
@@ -95,7 +96,7 @@ struct Common {
     profile: Option<String>,
 }
 
-// Help lists the commands in this order: everyday commands first, then those for running and setting up an installation.
+// A new command also needs a heading in `help.rs`.
 #[derive(Debug, Subcommand)]
 enum Command {
     Status(status::Status),
@@ -180,7 +181,10 @@ const LEAVE_WITHIN: Duration = Duration::from_secs(5);
 
 /// Runs the command of this process.
 pub fn main() -> ExitCode {
-    let Cli { common, command } = Cli::parse();
+    let Cli { common, command } = Cli::try_parse().unwrap_or_else(|error| {
+        // Clap reports a request for help as an error. Grouping the help takes time, so it is done only now.
+        help::grouped(Cli::command()).try_get_matches().err().unwrap_or(error).exit()
+    });
     // The demo and a rehearsal draw on the terminal; log lines in between would break that. A failing plugin's
     // output is in the report.
     let draws = matches!(

@@ -14,7 +14,9 @@ use super::fields::{Done, read_job_tag};
 use crate::operation::{Context, Operation, Result};
 use crate::route::Route;
 
-/// Settle an unknown outcome, or record a job in recovery mode as delivered. This is final.
+/// Settle an unknown outcome, or record a job in recovery mode as delivered.
+///
+/// A mistake can be corrected only once, and not at all if the job had not begun to deliver.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReconcileJob {

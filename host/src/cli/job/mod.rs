@@ -100,10 +100,11 @@ Exit code 0: created (or delivered, with --wait); 3: no such job or file; 4: ref
 check before you try again."
     )]
     Resend(resend::Resend),
-    /// Record whether a file arrived, after asking the partner. This cannot be undone.
+    /// Record whether a file arrived, after asking the partner. A mistake can be corrected only once.
     ///
     /// Settles an unknown outcome, or closes a job that is paused after a restore. With --anyway, it corrects an
-    /// outcome that turned out to be wrong. Nothing is sent.
+    /// outcome that turned out to be wrong. Nothing is sent. Closing a paused job that had not begun to deliver is
+    /// final.
     #[command(
         after_help = "Example:\n  waybill job settle PO-4711 --outcome delivered --reason 'their import log names the file' \
 --evidence 'ticket 4711' --as ada@example.com\n\n\

@@ -27,7 +27,12 @@ fn the_help_of_every_command_is_current() -> anyhow::Result<()> {
         let printed = CommandOutput::from(program.output()?).says(0, &[]).stdout;
         let mut help = printed.lines().map(str::trim_end).collect::<Vec<_>>().join("\n");
 
-        let listed = section(&help, "Commands:");
+        let listed = if command == "waybill" {
+            // The program's own page has several headings before its options.
+            help.lines().take_while(|line| *line != "Options:").collect()
+        } else {
+            section(&help, "Commands:")
+        };
         let names = listed.iter().rev().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
         pending.extend(names.filter(|name| !["", "help"].contains(name)).map(|name| format!("{command} {name}")));
 
@@ -39,6 +44,17 @@ fn the_help_of_every_command_is_current() -> anyhow::Result<()> {
         pages.push(format!("$ {command} --help\n{}\n", help.trim_end()));
     }
     waybill_tests::files::is_current("host/tests/installed/job_commands/golden/help.txt", &pages.join("\n"));
+    Ok(())
+}
+
+#[test]
+fn every_way_to_ask_for_help_shows_the_grouped_commands() -> anyhow::Result<()> {
+    let run = |words: &[&str]| waybill_tests::program::command().args(words).output().map(CommandOutput::from);
+    let page = run(&["--help"])?.says(0, &["Follow and fix deliveries:"]).stdout;
+    assert_eq!(run(&["-h"])?.says(0, &[]).stdout, page);
+    assert_eq!(run(&["help"])?.says(0, &[]).stdout, page);
+    run(&[])?.says(2, &["Follow and fix deliveries:"]);
+    assert_eq!(run(&["help", "job"])?.says(0, &["Commands:"]).stdout, run(&["job", "--help"])?.stdout);
     Ok(())
 }
 
