@@ -14,6 +14,9 @@ use crate::openapi::DOCUMENT;
 use crate::page::{ErrorPage, page};
 use crate::site::Site;
 
+/// A Markdown page whose table has a row for each code, with its meaning and what to do.
+const ERROR_CODES: &str = include_str!("../../docs/error-codes.md");
+
 pub(crate) async fn show(State(site): State<Arc<Site>>, headers: HeaderMap) -> Result<Html<String>, ErrorPage> {
     let session = authenticate::bearer(&site, &headers).await?.filter(|session| session.valid);
     let body = html! {
@@ -25,6 +28,12 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, headers: HeaderMap) -> R
         p { (prose(at(&DOCUMENT, "/info/description"))) " For programs: " a href="/v1/openapi.json" { "openapi.json" } }
         h2 { "Operations" }
         @for endpoint in ENDPOINTS { (operation(&endpoint.route)) }
+        h2 id="errors" { "Error codes" }
+        table {
+            @for line in ERROR_CODES.lines().filter(|line| line.starts_with("| `")) {
+                tr { @for cell in line.split_terminator('|').skip(1) { td { (prose(&Value::from(cell.trim()))) } } }
+            }
+        }
         h2 { "Schemas" }
         @for (name, schema) in members(at(&DOCUMENT, "/components/schemas")) {
             h3 id=(name) { (name) }

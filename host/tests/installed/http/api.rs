@@ -10,7 +10,10 @@ use waybill_tests::{ApiHost, Process, SftpPartner, extra_tool, is_current, repos
 async fn api_01_the_document_is_current() -> anyhow::Result<()> {
     let api_host = ApiHost::start().await?;
     is_current("docs/openapi.json", &api_host.admin.get("/v1/openapi.json").text);
-    api_host.admin.get("/v1/docs").is(200, &["/v1/jobs/{job}/cancellations", "delivery_key", "Signed in as"]);
+    api_host
+        .admin
+        .get("/v1/docs")
+        .is(200, &["/v1/jobs/{job}/cancellations", "delivery_key", "KeyTaken", "Signed in as"]);
     Ok(())
 }
 
