@@ -1,4 +1,4 @@
-"""Lives through one installation for each seed. "How the guarantees are tested" in CONTRIBUTING.md has the method."""
+"""Lives through one installation for each seed. host/docs/testing.md has the method."""
 
 import argparse
 import os

@@ -2,7 +2,7 @@
 //!
 //! A transport implements three things. Its [`settings::Settings`] read its keys of `destinations.toml`, and
 //! give a [`connector::Connector`]. That describes the account and opens a [`requests::Transport`], which sends the
-//! requests. `CONTRIBUTING.md` has the steps for adding one.
+//! requests. `host/docs/transports.md` has the steps for adding one.
 
 pub(crate) mod api;
 pub(crate) mod asked_wait;
