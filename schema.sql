@@ -15,21 +15,22 @@ ALTER TABLE _sqlx_migrations ADD CONSTRAINT _sqlx_migrations_pkey PRIMARY KEY (v
 GRANT SELECT ON _sqlx_migrations TO waybill_api, waybill_corrector, waybill_dispatcher, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;
 
--- What a person said was lost after a failover or restore, so that jobs known from before may move again. Append-only;
--- written by waybill database accept.
+-- Each row accepts the loss of commits in a restore or failover, so that jobs can continue. An acceptance for all jobs
+-- ends recovery mode. `waybill database accept` and `waybill database recover` add rows, which never change.
 CREATE TABLE accepted_losses (
     -- Order of insertion.
     id bigint NOT NULL,
-    -- The one job it is about; null: all.
+    -- The acceptance covers only this job. If this is null, it covers all jobs.
     job_id uuid,
     -- System identifier of the database in which it was accepted.
     system bigint NOT NULL,
     -- Its timeline. A later failover needs a new acceptance.
     timeline bigint NOT NULL,
-    -- The standby is synchronous: later timelines of the same system are accepted too.
+    -- If true, later failovers of the same system are accepted in advance. Together with fences_intact, this declares
+    -- that failovers lose nothing, as with a synchronous standby.
     standing boolean DEFAULT false NOT NULL,
-    -- No publish fence was lost, so that an absent fence proves again that nothing was published. Said of all jobs, it
-    -- does not hold for those of which it was left open before.
+    -- If true, no publish fence was lost, so a missing fence again proves that nothing was published. An acceptance for
+    -- all jobs does not prove that for a job whose fence an earlier restore or failover may have lost.
     fences_intact boolean NOT NULL,
     -- What was lost, in the person's words.
     statement text NOT NULL,
@@ -48,7 +49,8 @@ GRANT INSERT (job_id, system, timeline, standing, fences_intact, statement, acce
 GRANT SELECT ON accepted_losses TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- Findings that a person knows of. For a time they raise no alert and send no message.
+-- Each row is a finding of `waybill doctor` that a person has snoozed. For a time, it raises no alert and sends no
+-- notification.
 CREATE TABLE acknowledged_findings (
     -- The check.
     check_name text NOT NULL,
@@ -60,7 +62,7 @@ CREATE TABLE acknowledged_findings (
     acknowledged_by text NOT NULL,
     -- That person's reason.
     reason text NOT NULL,
-    -- When the person saw the finding.
+    -- The person snoozed the finding at this time.
     acknowledged_at timestamp with time zone DEFAULT statement_timestamp() NOT NULL
 );
 ALTER TABLE acknowledged_findings ADD CONSTRAINT acknowledged_findings_pkey PRIMARY KEY (check_name, subject);
@@ -104,9 +106,9 @@ GRANT INSERT (destination_id, name, folded_name, bytes, sha256, seen_at, reason,
 GRANT SELECT ON adopted_files TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- Which login may record which kind of event. A trigger refuses every other one.
+-- Each row lets a database role record one kind of attempt event. A trigger refuses all other events.
 CREATE TABLE allowed_event_kinds (
-    -- The login.
+    -- This database role may record the event.
     role text NOT NULL,
     -- The kind of export_attempt_events.
     kind text NOT NULL
@@ -115,9 +117,10 @@ ALTER TABLE allowed_event_kinds ADD CONSTRAINT pk_allowed_event_kinds PRIMARY KE
 GRANT SELECT ON allowed_event_kinds TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
--- Which login may write a job of one status so that it has another, also the same. A trigger refuses every other write.
+-- Each row lets a database role change a job from one status to another, or update it within one status. A trigger
+-- refuses all other writes.
 CREATE TABLE allowed_transitions (
-    -- The login.
+    -- This database role may make the change.
     role text NOT NULL,
     -- The status before; null: the job is created.
     from_status text,
@@ -134,9 +137,9 @@ CREATE TABLE answer_differences (
     answer_id uuid NOT NULL,
     -- Orders the differences.
     id bigint NOT NULL,
-    -- The job that it is about. It is null for a record that is matched to none.
+    -- The difference concerns this job. It is null for a part of the answer that is matched to no job.
     job_id uuid,
-    -- What names the row. It is content, and is removed with the answer's content.
+    -- The partner names the row by these identifiers. They are removed with the answer's content.
     words text[],
     -- The earlier and the later result.
     change jsonb NOT NULL,
@@ -150,7 +153,7 @@ ALTER TABLE answer_differences ADD CONSTRAINT answer_differences_answer_id_fkey 
 ALTER TABLE answer_differences ADD CONSTRAINT answer_differences_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
 GRANT SELECT ON answer_differences TO waybill_api;
 
--- When each destination's answers were fetched, and which host does so now.
+-- Each row has the state of polling one destination for answers. One poll is called a round.
 CREATE TABLE answer_folders (
     -- The destination.
     destination_id uuid NOT NULL,
@@ -182,13 +185,13 @@ GRANT SELECT ON answer_folders TO waybill_api, waybill_corrector, waybill_reader
     waybill_worker;
 GRANT UPDATE (listed_at, problem, problem_since, token, expires_at, due_at) ON answer_folders TO waybill_worker;
 
--- A finding that refuses nothing, and that a person must look at.
+-- Each row is a notice: a remark in an answer that refuses nothing, but needs attention.
 CREATE TABLE answer_notices (
     -- The part of the answer.
     part_id bigint NOT NULL,
     -- Its place in the answer. It is about the whole file unless answer_rows has the same place.
     number integer NOT NULL,
-    -- The partner's word.
+    -- This is the partner's own code for the notice.
     code text NOT NULL,
     -- The partner's reason. It is removed with the answer's content.
     reason text
@@ -197,7 +200,7 @@ ALTER TABLE answer_notices ADD CONSTRAINT answer_notices_pkey PRIMARY KEY (part_
 ALTER TABLE answer_notices ADD CONSTRAINT answer_notices_part_id_fkey FOREIGN KEY (part_id) REFERENCES answer_parts(id) ON DELETE CASCADE;
 GRANT SELECT ON answer_notices TO waybill_api;
 
--- The findings of an answer that name the same delivery.
+-- Each row is a part of an answer: the findings that are about the same delivery. A part is matched to at most one job.
 CREATE TABLE answer_parts (
     -- The part's identity.
     id bigint NOT NULL,
@@ -205,25 +208,37 @@ CREATE TABLE answer_parts (
     answer_id uuid NOT NULL,
     -- Its place in the answer, from 1.
     number integer NOT NULL,
-    -- What its findings have in common: a word, or the jobs that have their rows.
+    -- A new finding joins the part with its grouping key, which is 'word ' with an identifier, 'rows ' with the jobs
+    -- that have its rows, or 'nothing' if it has neither. Special parts include 'request' (an API's result for a known
+    -- job), 'unclear' (records that the reader did not understand), 'person' (a statement that a person recorded) and
+    -- 'written off ' with an id (refusals kept from an earlier reading). A part that takes no more findings has 'ended
+    -- ' with its number.
     grouped_by text NOT NULL,
-    -- The word by which the partner names the delivery. It is null if only rows do.
+    -- The partner names the delivery by this identifier, which is looked up in quotes. It is null if the part has none,
+    -- as when it names only rows.
     quote text,
-    -- The job that it is tied to.
+    -- The part is matched to this job. It is null while the part is unmatched.
     job_id uuid,
-    -- key, name, stem, serial, reference, rows, labels, request or person.
+    -- The part was matched by an identifier of this kind: key, name, stem, serial or reference. The other values are
+    -- rows or labels (the job's file had the rows that the part names), request (an API gave the answer about this job)
+    -- and person. It is null while the part is unmatched.
     tied_by text,
-    -- Why it is matched to no job.
+    -- A part is unmatched if it fits no job or several (fits_none, fits_several), has no identifier (names_nothing),
+    -- repeats what was said of another job (repeated), names only rows that the file lacked (other_rows), or may be
+    -- about a job lost in a restore (after_loss). A bank's entry that names one of our payments may have another amount
+    -- (other_amount), or not be proven to be its return (unproven_return). The remaining values mark records that the
+    -- reader did not understand (unclear) or is set to skip although they may name our rows (skipped), and rows that
+    -- the text contains although the reader reported nothing about them (mentioned).
     why_untied text,
-    -- The jobs that it fits.
+    -- The part may be about these jobs. While it is unmatched, it is shown on each of them, but counts for none.
     fitting_jobs uuid[] DEFAULT '{}'::uuid[] NOT NULL,
-    -- The person who tied it.
+    -- This person matched the part to its job.
     decided_by text,
     -- That person's reason.
     decided_because text,
     -- The worst result that it gives the whole file: received, accepted, partly_accepted or refused.
     file_result text,
-    -- The partner's word for that result.
+    -- This is the partner's own code for file_result.
     file_code text,
     -- The partner's reason. It may be content, and is removed with the answer's content.
     file_reason text,
@@ -241,7 +256,8 @@ CREATE TABLE answer_parts (
     counted_refused bigint,
     -- Since when it refuses rows of its job. It is null if that began before 0.4.0.
     refused_at timestamp with time zone,
-    -- Since when its refusals count for its job as returns. It is null for any other part.
+    -- Since this time, the part's refusals count for its job as payments that a bank has returned. It is null for any
+    -- other part.
     returned_at timestamp with time zone,
     CONSTRAINT ck_answer_parts_tied CHECK ((((job_id IS NULL) = (tied_by IS NULL)) AND ((job_id IS NULL) = (why_untied IS NOT NULL)))),
     CONSTRAINT ck_answer_parts_why CHECK ((why_untied = ANY (ARRAY['fits_none'::text, 'fits_several'::text, 'names_nothing'::text, 'repeated'::text, 'other_rows'::text, 'after_loss'::text, 'other_amount'::text, 'unproven_return'::text, 'unclear'::text, 'skipped'::text, 'mentioned'::text])))
@@ -255,17 +271,19 @@ ALTER TABLE answer_parts ADD CONSTRAINT answer_parts_answer_id_fkey FOREIGN KEY 
 ALTER TABLE answer_parts ADD CONSTRAINT answer_parts_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
 GRANT SELECT ON answer_parts TO waybill_api;
 
--- What is known of a reader beyond its rules. A reader without a row has the defaults.
+-- Each row has what must be remembered about a reader of answers when its settings change. A reader without a row has
+-- the defaults.
 CREATE TABLE answer_readers (
     -- The destination.
     destination_id uuid NOT NULL,
-    -- The reader's component and the pattern of its names, as reader_key joins them.
+    -- The reader is identified by its plugin and its file name pattern, as reader_key joins them.
     key text NOT NULL,
-    -- The keys that it had before its component or its pattern was changed.
+    -- The reader had these keys before its plugin or its pattern was changed.
     former_keys text[] DEFAULT '{}'::text[] NOT NULL,
     -- When it joined other readers. No answer of its kind is awaited for an earlier file.
     added_at timestamp with time zone,
-    -- For a file that left at one of these times, every answer was fetched and understood after its period had ended.
+    -- Silence counts as acceptance for a file that was sent at one of these times. After the period for its answer had
+    -- ended, every answer was fetched and understood, so a refusal would have been seen.
     silent_for tstzmultirange DEFAULT '{}'::tstzmultirange NOT NULL
 );
 ALTER TABLE answer_readers ADD CONSTRAINT answer_readers_pkey PRIMARY KEY (destination_id, key);
@@ -281,13 +299,15 @@ CREATE TABLE answer_rows (
     number integer NOT NULL,
     -- It is about several rows that the answer names only together.
     is_group boolean NOT NULL,
-    -- The digest of the words. With a row_key, it is the key of row_entries.
+    -- This is the digest of the row's key or label, or of the partner's identifier for a group. If the partner quotes
+    -- row keys, it equals row_entries.key.
     row_digest uuid NOT NULL,
-    -- received, accepted or refused.
+    -- The result is accepted, refused, or received, which means that the partner has the row but has not decided on it.
     result text NOT NULL,
-    -- The partner's word for that result.
+    -- This is the partner's own code for the result.
     code text NOT NULL,
-    -- What names the row, unless it was accepted. It is content, and is removed with the answer's content.
+    -- The partner names the row or group by these identifiers. They are not stored for an accepted row, and are removed
+    -- with the answer's content.
     words text[],
     -- The partner's reason, which is content too.
     reason text,
@@ -303,7 +323,8 @@ CREATE INDEX ix_answer_rows_digest ON answer_rows USING btree (row_digest);
 CREATE INDEX ix_answer_rows_not_accepted ON answer_rows USING btree (part_id, number) WHERE (result <> 'accepted'::text);
 GRANT SELECT ON answer_rows TO waybill_api;
 
--- A file from the partner. A file whose size or time has changed is another answer.
+-- Each row is an answer: a partner's report on delivered files, which a host fetched or a person added. A file whose
+-- size or time has changed is another answer.
 CREATE TABLE answers (
     -- The answer's identity.
     id uuid NOT NULL,
@@ -317,7 +338,8 @@ CREATE TABLE answers (
     listed_bytes bigint NOT NULL,
     -- Its time in the listing, by the partner's clock, or -1 if the server tells none.
     listed_modified bigint NOT NULL,
-    -- When the host saw it. It cannot be about a job that passed the publish fence later.
+    -- Waybill first saw the answer at this time, so it cannot be about a job that passed the publish fence later.
+    -- Answers are ordered by it. An answer that replaces an unreadable one takes the time of that one.
     listed_at timestamp with time zone NOT NULL,
     -- Its content, as it was fetched. It is null if the file could not be fetched.
     upload_id uuid,
@@ -325,13 +347,20 @@ CREATE TABLE answers (
     bytes bigint,
     -- The digest of that content.
     sha256 bytea,
-    -- New each time that it is read. Only the latest reading can add findings.
+    -- This token is new for each reading, which is one pass of a reader over the answer. Only the latest reading can
+    -- add findings.
     reading uuid,
-    -- The destination's rules for answers under which it was last read.
+    -- The answer was last read with these settings of its reader, which include the plugin (reader), the file name
+    -- pattern (name), the period in which an answer is expected (period_seconds), and a hash of everything that decides
+    -- how answers are read (digest). The partner quotes the row keys of one query (query) or else labels
+    -- (quotes_labels), and its refusals may be returned payments (reads_returns). With accepts_unnamed_rows it lists
+    -- only the rows that it does not accept, and with accepts_by_silence whatever it has not refused within the period
+    -- is accepted.
     rules jsonb,
     -- When that reading ended. Its findings count only from then on.
     read_at timestamp with time zone,
-    -- read, unreadable, or other_kind for a message that is no answer.
+    -- The outcome is read, unreadable, or other_kind for a file that is not an answer. It is null until a reading has
+    -- ended.
     outcome text,
     -- Why it is unreadable.
     problem text,
@@ -343,7 +372,8 @@ CREATE TABLE answers (
     signed_by text,
     -- It was decrypted before it was read.
     was_encrypted boolean DEFAULT false NOT NULL,
-    -- It is unreadable, has a part that is tied to no job, or has a notice, and nobody has dismissed it.
+    -- If true, the answer needs attention, because it is unreadable or has an unmatched part or a notice. Dismissing
+    -- the answer clears it.
     needs_person boolean DEFAULT false NOT NULL,
     -- The person who decided that it needs nothing more.
     dismissed_by text,
@@ -351,18 +381,18 @@ CREATE TABLE answers (
     dismissed_because text,
     -- When.
     dismissed_at timestamp with time zone,
-    -- The job about which an API has given this answer. It can be tied to no other by itself.
+    -- An API gave the answer as the result of this job. The answer is never matched to another job automatically.
     about_job uuid,
     -- For an API's answer: the length of each page, which follow each other in the content.
     page_bytes bigint[],
     -- Its notices in a few words, without keys of rows or reasons. It is null if it has none.
     notices text,
-    -- The person who handed it in or recorded it. Its listed_modified is then the microsecond of that. It is null if a
-    -- host fetched it.
+    -- This person added the answer, as a file or as a statement of what the partner said, and listed_modified is then
+    -- that moment in microseconds. It is null if a host fetched the answer.
     added_by text,
     -- That person's reason.
     added_because text,
-    -- The unreadable answer whose place and time it takes.
+    -- A person added this answer to replace that unreadable one.
     stands_for uuid,
     -- If set, this row only holds a second reading of that answer, and is deleted when the reading ends.
     rereads uuid,
@@ -393,7 +423,7 @@ GRANT SELECT ON answers TO waybill_api, waybill_corrector, waybill_reader, waybi
     waybill_worker;
 GRANT UPDATE (upload_id, bytes, sha256, text_upload_id) ON answers TO waybill_worker;
 
--- Bearer tokens. Only their digests are stored.
+-- Each row is an API token, a session or a single-use sign-in link. Only the SHA-256 digest of its secret is stored.
 CREATE TABLE api_tokens (
     -- The token's id, which may be shown.
     id uuid NOT NULL,
@@ -454,7 +484,8 @@ ALTER TABLE applied_definitions ADD CONSTRAINT applied_definitions_pkey PRIMARY 
 GRANT SELECT ON applied_definitions TO waybill_api, waybill_corrector, waybill_dispatcher, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;
 
--- What people and clients did that no other history tells. Append-only.
+-- The audit log has the actions of people and clients that no other history records. Entries are never deleted, and
+-- only a request's outcome is filled in later.
 CREATE TABLE audit (
     -- Order of insertion.
     id bigint NOT NULL,
@@ -567,7 +598,7 @@ CREATE TABLE changed_rows (
 ALTER TABLE changed_rows ADD CONSTRAINT changed_rows_pkey PRIMARY KEY (key);
 CREATE INDEX ix_changed_rows_record ON changed_rows USING btree (record_id, found_at);
 
--- What the builder of each job was given, where same_content is set.
+-- Each row has a digest of what a job's builder was given. The setting same_content uses it to detect a repeated file.
 CREATE TABLE content_digests (
     -- The job.
     job_id uuid NOT NULL,
@@ -597,7 +628,8 @@ ALTER TABLE database_environment ADD CONSTRAINT database_environment_pkey PRIMAR
 GRANT SELECT ON database_environment TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
--- The one history that needs no acceptance. In any other, the installation is held until a person accepts it.
+-- The single row has the database's original history, which is its system identifier and timeline. In any other
+-- history, the installation is in recovery mode until the loss is accepted.
 CREATE TABLE database_origin (
     -- Keeps the table to one row.
     only_row boolean DEFAULT true NOT NULL,
@@ -613,7 +645,8 @@ ALTER TABLE database_origin ADD CONSTRAINT database_origin_pkey PRIMARY KEY (onl
 GRANT SELECT ON database_origin TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- Each delivery key once, with the job that minted it. Append-only.
+-- Each row is a delivery, with its delivery key and its original job. Rows are never deleted, but some columns are set
+-- or cleared later.
 CREATE TABLE deliveries (
     -- The tenant; keys are unique in it.
     tenant_id uuid NOT NULL,
@@ -621,23 +654,27 @@ CREATE TABLE deliveries (
     delivery_key text NOT NULL,
     -- The original job of the key. Replacements name it.
     original_job_id uuid NOT NULL,
-    -- The file that the original and its replacements deliver.
+    -- The original job and its replacements send this finished file, which was uploaded. It is null if the file is
+    -- built.
     upload_id uuid,
     -- No publish is cleared after it, except that of a replacement made by a person.
     not_after timestamp with time zone,
     -- When the file should be there.
     deadline timestamp with time zone,
-    -- Set once the deadline has passed.
+    -- It is true if the delivery was still owed at its deadline, or was published later. It is null until the deadline
+    -- has passed and been checked.
     deadline_missed boolean,
-    -- For a member or a resend: the key that the partner knows, which stands in names and acknowledgments.
+    -- File names and acknowledgments show this key in place of delivery_key. A member of a set has the key of its set,
+    -- and a resend has that of the first delivery. It is null for other deliveries.
     partner_key text,
-    -- For a member: its place in the order in which the files of its set leave, from 1.
+    -- A member of a set has this place in the order in which the set's files are sent, from 1.
     position_in_set integer,
     -- For a resend: why, in the words of its creator.
     resend_reason text,
     -- The rules for approvals of the destinations from which a job of this delivery was moved. They still apply.
     carried_rules jsonb,
-    -- For a run: the highest number that it has given to a piece. No number is used twice.
+    -- A run has given its pieces numbers up to this one, and uses no number twice. It is null unless the delivery was
+    -- divided into pieces.
     last_piece integer,
     -- For a run: how many pieces it should have. After a crash or a restore it may have fewer, and then builds again.
     planned_pieces integer,
@@ -661,8 +698,8 @@ GRANT INSERT (tenant_id, delivery_key, original_job_id, upload_id, not_after, de
 GRANT SELECT ON deliveries TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- What a partner's server was shown to do on scratch names. Asked for as a row, done by a worker; a publish uses only a
--- form proven here for the server that answers.
+-- Each row is a server check, which tests a partner's server with scratch files. Inserting the row requests the check,
+-- and a worker carries it out. A publish uses only a method that a check has proven for the same server.
 CREATE TABLE destination_checks (
     -- The check's own id.
     id uuid NOT NULL,
@@ -686,13 +723,13 @@ CREATE TABLE destination_checks (
     server_fingerprint text,
     -- What link and rename did on scratch names, with the server's reply codes.
     proof jsonb,
-    -- Why nothing could be proven, in a sentence that says what to mend.
+    -- If the check proved nothing, this sentence says why, and what to fix.
     problem text,
     -- What the server showed of a file that we wrote, and whether it could be listed and read back. Null: nothing was
     -- proven, or an attempt of an earlier version proved how it publishes and looked at nothing else.
     seen jsonb,
-    -- Digest of what was checked: the same that stands among the destination's digests. Null: from before there was
-    -- one; such a check is read by nobody.
+    -- This digest identifies the settings that were checked, and is compared with the one in destinations.digests. A
+    -- check from before this column existed has null, and is ignored.
     checked text,
     CONSTRAINT ck_destination_checks_looked CHECK (((checked IS NULL) OR (proof IS NULL) OR (seen IS NOT NULL))),
     CONSTRAINT ck_destination_checks_proof CHECK (((proof IS NULL) OR ((server IS NOT NULL) AND (server_fingerprint IS NOT NULL)))),
@@ -710,7 +747,8 @@ GRANT SELECT ON destination_checks TO waybill_api, waybill_corrector, waybill_re
 GRANT UPDATE (taken_by, taken_until, finished_at, server, server_fingerprint, proof, problem, seen, checked) ON
     destination_checks TO waybill_worker;
 
--- Every version of a destination that a host has served. At most one of a destination is in force.
+-- Each row is a version of a destination's settings that a host has served. At most one version of a destination is
+-- active.
 CREATE TABLE destination_versions (
     -- The destination.
     destination_id uuid NOT NULL,
@@ -722,14 +760,16 @@ CREATE TABLE destination_versions (
     query_digest text NOT NULL,
     -- The names of the parameters that the queries use.
     parameters text[] NOT NULL,
-    -- Each key of both files with its value as text. A value that might hold a secret is replaced by a digest.
+    -- This object maps the dotted path of each setting in partner.toml and destinations.toml to its value as text. A
+    -- value that might hold a secret is replaced by a digest.
     description jsonb NOT NULL,
-    -- When it first came into force, or a person last edited a file into it. Null: it was never in force.
+    -- At this time, the version first became active, or a person last edited the files into it. It is null if the
+    -- version was never active.
     chosen_at timestamp with time zone,
     -- A directory was seen to change into this version. Only then is it known to be newer than the versions that were
     -- chosen before it.
     was_edited boolean DEFAULT false NOT NULL,
-    -- Null unless it is in force.
+    -- The version has been the destination's active version since this time. It is null for all other versions.
     in_force_since timestamp with time zone,
     -- The parameters that every job without a finished file needs. Null if the builder may supply parameters itself.
     required_parameters text[],
@@ -737,8 +777,8 @@ CREATE TABLE destination_versions (
     typed_parameters text[] DEFAULT '{}'::text[] NOT NULL,
     -- The account and folder to which it delivers. Null if only hosts of 0.3.0 have served it.
     receiver text,
-    -- Who has signed the newest bundle that had this version. Null unless a host that requires signatures has put it in
-    -- force.
+    -- These signers signed the newest bundle that had this version. It is null unless a host that requires signatures
+    -- has activated the version.
     signed_by text[],
     -- When that bundle's list of files was created. Hosts refuse an older bundle of the same partner.
     signed_at timestamp with time zone,
@@ -762,13 +802,16 @@ CREATE TABLE destinations (
     name text NOT NULL,
     -- The partner whose bundle serves it.
     partner text NOT NULL,
-    -- Revision of the manifest that is in force, or 0 if it has none. A lower revision does not replace a higher one.
+    -- The active version's partner.toml has this revision, or none if this is 0. A lower revision does not replace a
+    -- higher one.
     revision integer NOT NULL,
     -- The partner.toml of that revision, as JSON.
     manifest jsonb NOT NULL,
     -- The contract of that revision. Cutoff 2 reads here whether final names are reused.
     contract jsonb NOT NULL,
-    -- What policy asks of jobs for this destination: rates, windows, scopes.
+    -- These are the settings that the database and the job policy apply, such as rates, windows, scopes and the rules
+    -- for rows. The first reader of answers has its settings under answers, and the others have theirs under
+    -- answers.others.
     rules jsonb DEFAULT '{}'::jsonb NOT NULL,
     -- SHA-256 of components, manifest, settings and contract of that revision, and of what a check of its server
     -- depends on.
@@ -778,14 +821,16 @@ CREATE TABLE destinations (
     endpoint text NOT NULL,
     -- The operator's switch. Off: its jobs stay queued and none is claimed.
     enabled boolean DEFAULT true NOT NULL,
-    -- Since when a person has to mend something, such as a refused key; null: nothing. Policy defers its jobs
-    -- meanwhile.
+    -- Since this time, the destination needs attention, because a person must fix something such as a refused
+    -- credential. Its jobs wait while this is set, and resuming the destination clears it.
     attention_since timestamp with time zone,
-    -- What has to be mended, in a sentence without secrets.
+    -- This sentence says what a person must fix. It contains no secrets.
     attention_why text,
-    -- When a job may try the partner again. The pause goes on until one reaches it.
+    -- While the destination is unreachable, no job tries its server before this time. The pause ends only when a job
+    -- reaches the server.
     paused_until timestamp with time zone,
-    -- Failed connections in a row; the pause grows with it.
+    -- This counts the consecutive failed connections, and the pause grows with it. It is at least 1 during a pause, and
+    -- otherwise 0.
     pause_failures integer DEFAULT 0 NOT NULL,
     -- The one job that may try the partner while it is paused.
     probe_job_id uuid,
@@ -854,10 +899,11 @@ CREATE TABLE event_timelines (
 ALTER TABLE event_timelines ADD CONSTRAINT event_timelines_pkey PRIMARY KEY (system, timeline);
 GRANT SELECT ON event_timelines TO waybill_api;
 
--- Place in the stream. It is given after the commit, so no event ever appears behind a reader.
+-- Changes of jobs and destinations, each committed with its change.
 CREATE TABLE events (
     -- Order of insertion, which is not the order of commits.
     id bigint NOT NULL,
+    -- Place in the stream. It is given after the commit, so no event ever appears behind a reader.
     "position" bigint,
     -- Such as job.ended.
     type text NOT NULL,
@@ -880,11 +926,11 @@ CREATE INDEX ix_events_incident_files ON events USING gin (((detail #> '{inciden
 CREATE INDEX ix_events_position ON events USING btree ("position", id);
 GRANT SELECT ON events TO waybill_api, waybill_dispatcher, waybill_reader;
 
--- The next file that each destination expects.
+-- Each row describes the next file that a destination must send, according to its [destination.expected] settings.
 CREATE TABLE expected_files (
     -- The destination.
     destination_id uuid NOT NULL,
-    -- The table [destination.expected] of the version in force.
+    -- These are the [destination.expected] settings of the active version.
     definition jsonb NOT NULL,
     -- No file is due at or before this time: it is the previous due time, or when the definition last changed.
     since timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
@@ -898,7 +944,8 @@ ALTER TABLE expected_files ADD CONSTRAINT expected_files_pkey PRIMARY KEY (desti
 ALTER TABLE expected_files ADD CONSTRAINT expected_files_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
 GRANT SELECT ON expected_files TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
 
--- What happened to each attempt, with its proof. Append-only: no login may update or delete.
+-- Each row is an event in the history of an attempt, with its evidence. Events never change, and only a purge deletes
+-- them.
 CREATE TABLE export_attempt_events (
     -- Order of insertion; not the order of commits.
     id bigint NOT NULL,
@@ -914,7 +961,8 @@ CREATE TABLE export_attempt_events (
     worker_id text,
     -- Who saw it: a worker, a recovery or reconciler run, or a named person.
     observed_by text,
-    -- The proof or the evidence: digests, publish form, listings, reasons. Never personal data.
+    -- This has the evidence, such as digests, the publish method, listings and reasons, and never personal data. Under
+    -- acknowledgments it lists those that were found, each of which says received, accepted or refused.
     detail jsonb,
     -- When it was recorded, by the database's clock.
     recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
@@ -933,16 +981,19 @@ GRANT INSERT (job_id, attempt_id, kind, version, worker_id, observed_by, detail,
 GRANT SELECT ON export_attempt_events TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
--- One export, one expected file, to be delivered once. The row carries the work; a message only wakes a worker.
+-- Each row is a job: one request to build and send a delivery. The row has all of the job's state, and a broker's
+-- message only wakes a worker.
 CREATE TABLE export_jobs (
     -- The job's identity, unique everywhere.
     id uuid NOT NULL,
     -- The tenant whose export it is. It never changes.
     tenant_id uuid NOT NULL,
-    -- Where the job stands. Who may move it from where to where is in allowed_transitions.
+    -- This is the job's state, such as Queued or Completed. allowed_transitions lists the changes that each database
+    -- role may make.
     status text NOT NULL,
-    -- Version of the terms (destination, scope, not_before). Every edit raises it by one, and a claim asks for the
-    -- version that policy evaluated.
+    -- This is the version of the job's terms, the fields that a person can edit: destination, scope and not_before. It
+    -- starts at 1, and rises with each edit and with a purge. A claim succeeds only for the version that the policy
+    -- evaluated.
     version integer NOT NULL,
     -- A term: where the file goes.
     destination_id uuid NOT NULL,
@@ -973,8 +1024,8 @@ CREATE TABLE export_jobs (
     expected_file_sha256 bytea,
     -- About when cutoff 2 was crossed. The order of commits decides, not this time.
     delivery_authorized_at timestamp with time zone,
-    -- Set by the publish fence before the first request that could create the final name. Null on an attempt that lost
-    -- the job: it did not write that name and never will.
+    -- The job passed the publish fence at this time, before the first request that could create the final name. An
+    -- attempt that has lost the job without setting it has not published, and never will.
     publish_intended_at timestamp with time zone,
     -- When the last wake-up for this job was written or becomes ready. The sweeper counts from here.
     woken_at timestamp with time zone NOT NULL,
@@ -992,34 +1043,40 @@ CREATE TABLE export_jobs (
     created_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     -- On a replacement: why, in its creator's words.
     replacement_reason text,
-    -- On a replacement: where the partner's agreement to an overwrite is recorded. Without it the replacement
-    -- overwrites nothing.
+    -- The creator of a replacement states here where the partner's agreement to an overwrite is recorded. Without it,
+    -- the replacement overwrites nothing.
     overwrite_agreement_ref text,
-    -- How often the sweeper had to wake the job again. A count that keeps rising needs a look.
+    -- This counts how often the job had to be woken again because no worker picked it up. A count that keeps rising
+    -- needs attention.
     sweep_count integer DEFAULT 0 NOT NULL,
     -- System identifier of the database in which the job was created or last claimed.
     known_system bigint NOT NULL,
-    -- Timeline of that database. After a failover or restore it differs, and the job waits until a person says what was
-    -- lost.
+    -- The database had this timeline when the job was created or last claimed. After a restore or failover, the system
+    -- or the timeline differs, and the job waits until the loss is accepted.
     known_timeline bigint NOT NULL,
-    -- On a replacement: its creator's words that the earlier attempts of the key which were still open can no longer
-    -- upload. Demanded by creation only if one was open. Nobody may change it.
+    -- The creator of a replacement states here that no earlier attempt of the delivery can still upload. The statement
+    -- is required only if such an attempt was still open, and cannot be changed.
     cannot_upload_statement text,
-    -- A person closed the job as delivered after a restore. No login can write it; close_held_job does.
+    -- If true, the job was recorded as delivered after a restore, although the database lacks its publish. A person can
+    -- record that. A recovery from journals also does so for the files of a set that come before a restored file.
     delivery_forgotten boolean DEFAULT false NOT NULL,
-    -- The order that this replacement was created by. No login can write it; carry_out_standing_orders does.
+    -- An automatic retry created this replacement, under this setting in standing_orders. It is null for a person's
+    -- retry. No database role can write it directly.
     standing_order_id bigint,
     -- The W3C trace context of the request that created the job; its attempts continue that trace.
     trace_parent text,
     -- When its scope and history were removed. Only the owner can set it.
     purged_at timestamp with time zone,
-    -- When it was due by its schedule. No login can set it.
+    -- The schedule's run that created the job was due at this time, at which its period ends. No database role can
+    -- write it directly.
     occurrence timestamp with time zone,
     -- The rows in the authorized file, as its builder counted them.
     row_count bigint,
-    -- The original job of the set of which this job sends one file. No login can write it.
+    -- The job is a member of a set and sends one of its files. This is the set's original job, whose delivery sends the
+    -- last file. No database role can write it directly.
     member_of uuid,
-    -- The original job of the delivery whose file this job sends once more. No login can write it.
+    -- The job is a resend, and this is the original job of the delivery whose file it sends again. No database role can
+    -- write it directly.
     resends uuid,
     -- On a replacement: its creator asked for a new build in place of the kept file.
     builds_anew boolean DEFAULT false NOT NULL,
@@ -1075,13 +1132,14 @@ GRANT UPDATE (status, failure_reason) ON export_jobs TO waybill_corrector, waybi
 GRANT UPDATE (status, version, destination_id, scope, not_before, priority, stop_request_id, cancellation_request_id,
     woken_at) ON export_jobs TO waybill_api;
 
--- The word that a builder has reported for a file. Every job that sends those bytes has it.
+-- Each row has the reference that a builder reported for a file, by which a partner can name it in answers. Every job
+-- that sends those bytes has that reference.
 CREATE TABLE file_references (
     -- The destination.
     destination_id uuid NOT NULL,
-    -- The digest of the file as it leaves.
+    -- This is the digest of the file as it is sent.
     sha256 bytea NOT NULL,
-    -- The word, such as a message id.
+    -- The partner can quote this identifier, such as a message id.
     reference text NOT NULL
 );
 ALTER TABLE file_references ADD CONSTRAINT file_references_pkey PRIMARY KEY (destination_id, sha256);
@@ -1090,7 +1148,8 @@ GRANT INSERT (destination_id, sha256, reference) ON file_references TO waybill_w
 GRANT SELECT ON file_references TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- Every job that was authorized under a final name; final_names has only the present holder. Append-only.
+-- Each row records the final name under which a job was authorized to send, whereas final_names has only the present
+-- reservation. For a piece, a purge replaces the name with its digest.
 CREATE TABLE final_name_uses (
     -- The job. Cutoff 2 is crossed once a job.
     job_id uuid NOT NULL,
@@ -1113,14 +1172,15 @@ GRANT INSERT (job_id, endpoint, directory, folded_name, sha256) ON final_name_us
 GRANT SELECT ON final_name_uses TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- Which delivery key holds which final name at a partner's server, across destinations and tenants. Written by cutoff
--- 2; held for good unless the contract says that names are reused.
+-- Each row reserves a final name on a partner's server for one delivery, across destinations and tenants. Cutoff 2
+-- writes it. The name stays reserved unless the contract reuses names, or it is freed because its file will not be
+-- sent, as when a serial number is freed.
 CREATE TABLE final_names (
     -- Host and port of the partner's server, lower case.
     endpoint text NOT NULL,
     -- The directory as the server resolves it, joined with the name's own folders, letter case folded.
     directory text NOT NULL,
-    -- The name's last part, letter case folded.
+    -- This is the last part of the file's path, with letter case folded. A purge can leave only a digest of the name.
     folded_name text NOT NULL,
     -- The holder's tenant.
     tenant_id uuid NOT NULL,
@@ -1146,8 +1206,8 @@ GRANT SELECT ON final_names TO waybill_api, waybill_corrector, waybill_reader, w
     waybill_worker;
 GRANT UPDATE (tenant_id, delivery_key, job_id, reused, held_since) ON final_names TO waybill_worker;
 
--- What the doctor's serious checks found when the watcher last ran them, apart from problems and from what is
--- acknowledged.
+-- Each row is a finding of a serious check of `waybill doctor`, as of the last time that a host ran the checks.
+-- Problems and snoozed findings are left out.
 CREATE TABLE findings (
     -- The check.
     check_name text NOT NULL,
@@ -1166,12 +1226,12 @@ ALTER TABLE findings ADD CONSTRAINT findings_pkey PRIMARY KEY (check_name, subje
 ALTER TABLE findings ADD CONSTRAINT findings_incident_id_fkey FOREIGN KEY (incident_id) REFERENCES incidents(id);
 GRANT SELECT ON findings TO waybill_api, waybill_reader;
 
--- Publish fences that a host saw committed, and that the database lacks. Each host knows only its latest one.
--- Append-only; written by present_witness.
+-- Each row is a publish fence that a host saw committed, and that the database has lost in a restore or failover.
+-- present_witness adds the rows, from the witness files and journals of the hosts.
 CREATE TABLE forgotten_fences (
     -- The attempt that was cleared to publish.
     attempt_id uuid NOT NULL,
-    -- Its job, which the database may have forgotten too.
+    -- The attempt belonged to this job, which may be lost too.
     job_id uuid NOT NULL,
     -- When it was cleared. A later acceptance for all jobs covers it.
     fenced_at timestamp with time zone NOT NULL
@@ -1195,7 +1255,9 @@ CREATE TABLE hosts (
     seen_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     -- When it stopped in good order.
     stopped_at timestamp with time zone,
-    -- What only the host can know: its clock, disk, broker, outbox settings and certificates.
+    -- This has what only the host can know, such as its clock, disk, broker, outbox settings and certificates. For each
+    -- destination, it also lists the kinds of protection (encryption, signing, approval) in bundle files that the host
+    -- refused to load.
     report jsonb DEFAULT '{}'::jsonb NOT NULL
 );
 ALTER TABLE hosts ADD CONSTRAINT hosts_pkey PRIMARY KEY (id);
@@ -1238,23 +1300,26 @@ GRANT INSERT (tenant_id, key, operation, fingerprint, started_by, answered_at, a
 GRANT SELECT ON idempotency_keys TO waybill_api;
 GRANT UPDATE (answered_at, answer) ON idempotency_keys TO waybill_api;
 
--- The incidents that have not ended. One event tells of each, and another of its end.
+-- Each row is an incident that has not ended: problems or findings with a common cause, grouped for notifications. One
+-- event announces it, and another announces its end.
 CREATE TABLE incidents (
     -- Order of insertion.
     id bigint NOT NULL,
     -- The tenant of its problems. It is null for findings of the doctor.
     tenant_id uuid,
-    -- What its members have in common: a cause without its names and numbers, or the name of a check.
+    -- Problems and findings are grouped by this key, which is a message without its names and numbers, or the name of a
+    -- check.
     cause text NOT NULL,
     -- The state of its first problem.
     state text,
-    -- The cause of its first problem, or the advice of its check.
+    -- This text is for people. It is the cause of the incident's first problem, or the advice of its check.
     why text NOT NULL,
     -- When it got its first member.
     opened_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     -- When it got its latest member.
     grown_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    -- What was announced. It is null while more members are awaited.
+    -- This is the summary of the incident that was announced. It is null while the incident is still collecting
+    -- problems or findings.
     announced jsonb,
     -- The event that announced it, which a purge may have removed.
     event_id bigint,
@@ -1271,7 +1336,8 @@ ALTER TABLE incidents ADD CONSTRAINT incidents_pkey PRIMARY KEY (id);
 CREATE TABLE job_answers (
     -- The job.
     job_id uuid NOT NULL,
-    -- received, accepted, partly_accepted or refused.
+    -- The result for the whole file is accepted, partly_accepted, refused, or received, which means that the partner
+    -- has the file but has not decided on it.
     result text NOT NULL,
     -- The rows of the job's file, if a builder has counted them.
     total_rows bigint,
@@ -1297,7 +1363,7 @@ CREATE TABLE job_answers (
     answered_at timestamp with time zone NOT NULL,
     -- When the result last changed, or more was refused or disputed.
     raised_at timestamp with time zone NOT NULL,
-    -- No look has been requested since the result changed.
+    -- If true, the result has changed, and no check of the partner's server has been requested since.
     needs_look boolean NOT NULL,
     -- The partner counts fewer rows than the file had, or more refusals than it names.
     counts_disagree boolean DEFAULT false NOT NULL,
@@ -1318,26 +1384,28 @@ ALTER TABLE job_answers ADD CONSTRAINT job_answers_job_id_fkey FOREIGN KEY (job_
 GRANT SELECT ON job_answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- What the journals have about publishes that the database has forgotten. No login reads it, because it has the secrets
--- of records of rows.
+-- Each row is a line that was imported from a host's journal because a restore lost what it records. No database role
+-- can read the table directly, because it contains the secrets of ledgers.
 CREATE TABLE journal_lines (
     -- The attempt that was cleared to publish. A request has an id of its own here.
     attempt_id uuid NOT NULL,
-    -- publish, outcome, request, or a name that journal_row_parts has given.
+    -- The line is a copy of a job at its publish fence (publish), the result of that attempt (outcome), or an entry of
+    -- the audit log (request). A chunk of the file's ledger entries has 'rows ' with its batch and chunk number.
     part text NOT NULL,
-    -- Its job, which the database may have forgotten too.
+    -- The line is about this job, which may be lost too.
     job_id uuid NOT NULL,
     -- The journal that has the line.
     journal_id uuid NOT NULL,
-    -- For a publish: when it was cleared.
+    -- The attempt passed the publish fence at this time. It is null unless this is a publish line.
     fenced_at timestamp with time zone,
     -- What the database gave the host to write down.
     content jsonb NOT NULL,
     -- A line is removed 30 days later, unless a recovery has removed it.
     handed_in_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    -- The delivery is on record again, or the request is in the audit.
+    -- If true, a recovery has restored the line: the delivery is in the database again, or the request is in the audit
+    -- log.
     is_returned boolean DEFAULT false NOT NULL,
-    -- For a returned publish: the record of rows is still not what it was then.
+    -- If true, the publish was restored, but its ledger is still incomplete.
     lacks_rows boolean DEFAULT false NOT NULL
 );
 ALTER TABLE journal_lines ADD CONSTRAINT journal_lines_pkey PRIMARY KEY (attempt_id, part);
@@ -1350,9 +1418,9 @@ CREATE TABLE journals (
     place text NOT NULL,
     -- When its host last ran, to within ten seconds.
     seen_at timestamp with time zone NOT NULL,
-    -- The database_history in which it was last read to its end.
+    -- The journal was last imported to its end in this history, which is the result of database_history as text.
     handed_in_under text,
-    -- Where it ended then.
+    -- The journal ended at this point when it was last imported.
     handed_in_up_to text,
     -- It lacks a part that may be newer than the backup.
     has_gap boolean DEFAULT false NOT NULL,
@@ -1365,7 +1433,7 @@ ALTER TABLE journals ADD CONSTRAINT journals_pkey PRIMARY KEY (id);
 CREATE TABLE kept_files (
     -- The job.
     job_id uuid NOT NULL,
-    -- The bytes as they leave. Replacements and resends share them.
+    -- This upload has the bytes as they are sent. Replacements and resends share it.
     upload_id uuid NOT NULL,
     -- The content before the host encrypted it, only under keep_clear_text.
     clear_upload_id uuid,
@@ -1379,7 +1447,7 @@ CREATE TABLE kept_files (
     row_count bigint,
     -- The serial number with which it was built.
     serial bigint,
-    -- The bytes that leave are encrypted.
+    -- If true, the bytes that are sent are encrypted.
     is_encrypted boolean NOT NULL,
     -- The job sends exactly this file. Otherwise each of its attempts builds a new one.
     is_fixed boolean NOT NULL,
@@ -1415,22 +1483,24 @@ ALTER TABLE kept_files ADD CONSTRAINT kept_files_upload_id_fkey FOREIGN KEY (upl
 GRANT SELECT ON kept_files TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- The login that is under way for an SFTP destination, and its latest refusal. Only the functions below use this table.
+-- Each row has a destination's login lock for SFTP, and its latest refused login. Only the functions in
+-- sql/destinations/ use the table.
 CREATE TABLE logins (
-    -- The destination. Destinations with the same endpoint take turns with each other.
+    -- The row belongs to this destination. Destinations with the same endpoint log in one at a time.
     destination_id uuid NOT NULL,
-    -- The login that has the turn. It is null while nobody logs in.
+    -- This id identifies the login that is in progress and holds the lock. It is null while there is none.
     holder uuid,
-    -- The holder renews this time, so the turn of a host that died becomes free.
+    -- The lock expires at this time unless its holder renews it, so a host that died does not keep it.
     expires_at timestamp with time zone,
-    -- A digest of the user and of where the refused secret is kept. It says nothing about the secret itself.
+    -- This identifies the credential that the server refused. It is a digest of the user name and of where the secret
+    -- is stored, and reveals nothing about the secret.
     credentials bytea,
     -- The error of the latest login, if the server refused it.
     refusal jsonb,
     -- When the server refused that login.
     refused_at timestamp with time zone,
-    -- Identifies the refused login, at the partner or at a source, for which the destination waits. It contains no
-    -- credential.
+    -- This identifies the credential, for the partner or for a source, that stopped the destination. Destinations with
+    -- the same cause can be resumed together. It contains no secret.
     cause text,
     CONSTRAINT ck_logins_refusal CHECK ((num_nonnulls(credentials, refusal, refused_at) = ANY (ARRAY[0, 3]))),
     CONSTRAINT ck_logins_turn CHECK (((holder IS NULL) = (expires_at IS NULL)))
@@ -1438,8 +1508,8 @@ CREATE TABLE logins (
 ALTER TABLE logins ADD CONSTRAINT logins_pkey PRIMARY KEY (destination_id);
 ALTER TABLE logins ADD CONSTRAINT fk_logins_destination FOREIGN KEY (destination_id) REFERENCES destinations(id);
 
--- When to look at the partner again: for an unknown outcome, or for an acknowledgment that may still come. One
--- reconciler at a time works on an attempt.
+-- Each row schedules the later checks of a partner's server for one attempt, either to settle an unknown outcome or to
+-- find an acknowledgment. Only one reconciler at a time works on an attempt.
 CREATE TABLE looks (
     -- The job.
     job_id uuid NOT NULL,
@@ -1447,22 +1517,22 @@ CREATE TABLE looks (
     attempt_id uuid NOT NULL,
     -- outcome: until the outcome is settled. acknowledgment: until the contract's period ends.
     purpose text NOT NULL,
-    -- When the next look is due; intervals grow.
+    -- The next check is due at this time. The intervals grow.
     next_at timestamp with time zone NOT NULL,
-    -- When looking for an acknowledgment ends.
+    -- The checks for an acknowledgment end at this time.
     until timestamp with time zone,
-    -- Looks so far.
+    -- This counts the checks so far.
     looks integer DEFAULT 0 NOT NULL,
-    -- Who is looking, for people.
+    -- This names the process that is checking, for people to read.
     owner text,
     -- New for each lease; its writes ask for it.
     token uuid,
     -- When another reconciler may take it over.
     expires_at timestamp with time zone,
-    -- What the last look found; evidence is appended only when this changes.
+    -- The latest check found this. Evidence is added to the attempt's history only when it changes.
     last_found jsonb,
-    -- When looking ended; null: it goes on. A look that has ended may still be held by a replacement's worker that
-    -- fences the attempt.
+    -- The checks ended at this time, and continue while it is null. A replacement's worker may still lease an ended
+    -- row, to fence the attempt.
     ended_at timestamp with time zone,
     -- The job's destination, which no longer changes; a trigger copies it.
     destination_id uuid,
@@ -1485,8 +1555,8 @@ GRANT UPDATE (purpose, next_at, until, ended_at) ON looks TO waybill_api, waybil
 GRANT UPDATE (purpose, next_at, until, looks, owner, token, expires_at, last_found, ended_at) ON looks TO
     waybill_reconciler;
 
--- What people have matched in earlier readings of an answer. It outlasts a reading that misses the record, and is
--- removed with the answer's content.
+-- Each row is a match that a person made in an earlier reading of an answer. It survives a reading that misses the
+-- matched part, and is removed with the answer's content.
 CREATE TABLE manual_matches (
     -- The answer.
     answer_id uuid NOT NULL,
@@ -1537,7 +1607,7 @@ CREATE TABLE name_waits (
     destination_id uuid NOT NULL,
     -- The final name that it needs.
     name text NOT NULL,
-    -- When its delivery was first due. The earliest leaves first.
+    -- The job's delivery was first due at this time. The earliest delivery gets the name first.
     due_at timestamp with time zone NOT NULL,
     -- When it began to wait.
     since timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
@@ -1573,7 +1643,8 @@ CREATE TABLE open_periods (
     period_end timestamp with time zone NOT NULL,
     -- The schedule's own parameters at that time.
     scope jsonb NOT NULL,
-    -- The queries that were in force at that time; see scheduled_jobs.
+    -- This identifies the queries that were active at that time, with which the period's file must be built. It works
+    -- like scheduled_jobs.query_digest.
     query_digest text,
     -- Why the run got no job.
     why text NOT NULL,
@@ -1593,11 +1664,12 @@ ALTER TABLE open_periods ADD CONSTRAINT open_periods_job_id_fkey FOREIGN KEY (jo
 GRANT SELECT ON open_periods TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- Wake-ups for the broker, and events for webhooks. Insert-only but for published_at.
+-- Each row is a message to send: a job's wake-up for the broker, or an event for a webhook, mail or chat. Only
+-- published_at changes, and a purge deletes old rows.
 CREATE TABLE outbox (
     -- The message's id at the broker: new for each row, reused only for this row's retry.
     message_id uuid NOT NULL,
-    -- What the message says; ExportReady wakes a job.
+    -- ExportReady wakes a job. Webhook carries an event, also to mail and chat.
     kind text NOT NULL,
     -- The job to look at.
     job_id uuid,
@@ -1617,8 +1689,8 @@ GRANT INSERT (message_id, kind, job_id, created_at) ON outbox TO waybill_api, wa
 GRANT SELECT ON outbox TO waybill_api, waybill_dispatcher, waybill_reader;
 GRANT UPDATE (published_at) ON outbox TO waybill_dispatcher;
 
--- Which dispatcher is publishing which outbox row, one row each, written with it. Completion updates; nothing is
--- deleted.
+-- Each row has the sending status of one outbox message: when it is due, its priority, and which dispatcher is sending
+-- it. It is written with the message, and only a purge deletes it.
 CREATE TABLE outbox_claims (
     -- The outbox row.
     message_id uuid NOT NULL,
@@ -1665,7 +1737,8 @@ GRANT UPDATE (ready_at, claims, failures, dead_lettered_at, dead_reason_code) ON
 GRANT UPDATE (ready_at, owner, token, claimed_at, expires_at, claims, failures, last_error_code, dead_lettered_at,
     dead_reason_code, finished_at) ON outbox_claims TO waybill_dispatcher;
 
--- Dead letters that a person sent on again: who and why. Append-only.
+-- Each row records who replayed a message that the dispatcher had given up, and why. Rows never change, and only a
+-- purge deletes them.
 CREATE TABLE outbox_requeues (
     -- Order of insertion.
     id bigint NOT NULL,
@@ -1696,10 +1769,10 @@ CREATE TABLE pending_verdicts (
 ALTER TABLE pending_verdicts ADD CONSTRAINT pending_verdicts_pkey PRIMARY KEY (job_id);
 ALTER TABLE pending_verdicts ADD CONSTRAINT pending_verdicts_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
 
--- Deliveries with which something went wrong, and expected files that got no job. A row only says where to look:
--- delivery_state says how the delivery stands now.
+-- Each row tracks a delivery that needs attention, or an expected file that got no job, whose state is missing. The
+-- delivery's present state is not stored here, but computed by delivery_state.
 CREATE TABLE problems (
-    -- The problem's identity. A person dismisses a file that has no job by it.
+    -- This identifies the problem. A person uses it to give up an expected file that has no job.
     id uuid DEFAULT gen_random_uuid() NOT NULL,
     -- The tenant.
     tenant_id uuid NOT NULL,
@@ -1717,23 +1790,27 @@ CREATE TABLE problems (
     opened_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     -- When something last went wrong.
     raised_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    -- The delivery's state when the problem was last announced, or dismissed.
+    -- The delivery had this state when the problem was last announced, or when a person gave the delivery up. It is
+    -- cleared to have the problem announced again.
     state text,
     -- The job that this state was about.
     job_id uuid,
-    -- The cause that was announced. It never holds a value of a row.
+    -- This cause was announced, and it never contains a value of a row. It is null until the problem has been
+    -- announced.
     why text,
     -- The incidents that do not end before this problem does.
     incidents bigint[] DEFAULT '{}'::bigint[] NOT NULL,
     -- When it was closed; null while it is open.
     closed_at timestamp with time zone,
-    -- delivered, nothing_to_send, canceled or dismissed.
+    -- The problem ended as delivered, nothing_to_send, canceled, rows_settled or dismissed. Dismissed means that a
+    -- person gave the delivery up, or wrote off its refused rows.
     closed_as text,
-    -- The person who dismissed it.
+    -- This person gave the delivery up, or wrote off its refused rows.
     dismissed_by text,
     -- That person's reason.
     dismissed_because text,
-    -- Only owed rows have raised it, so it says nothing new about the file, and ends no dismissal.
+    -- If true, only owed rows have raised the problem. It then says nothing new about the file, and does not undo a
+    -- decision to give the file up.
     is_about_rows boolean DEFAULT false NOT NULL,
     CONSTRAINT ck_problems_closed CHECK (((closed_at IS NULL) = (closed_as IS NULL))),
     CONSTRAINT ck_problems_dismissed CHECK ((num_nonnulls(dismissed_by, dismissed_because) =
@@ -1755,11 +1832,11 @@ GRANT SELECT ON problems TO waybill_api, waybill_corrector, waybill_reader, wayb
 CREATE TABLE query_checks (
     -- The destination.
     destination_id uuid NOT NULL,
-    -- The version that was checked. The row counts only while that is in force.
+    -- This version of the destination was checked. The row counts only while that version is active.
     digest text NOT NULL,
-    -- Why a query cannot run. Null once all of them could.
+    -- This error says why a query cannot run. It is null once all queries could run.
     fault text,
-    -- False if the fault is only that a database could not be asked.
+    -- It is false if the error is only that a source database could not be reached.
     is_certain boolean NOT NULL
 );
 ALTER TABLE query_checks ADD CONSTRAINT query_checks_pkey PRIMARY KEY (destination_id);
@@ -1767,14 +1844,15 @@ ALTER TABLE query_checks ADD CONSTRAINT query_checks_destination_id_fkey FOREIGN
 GRANT SELECT ON query_checks TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- The words by which a partner can name a job that has passed cutoff 2. Only destinations with answers or
--- acknowledgments have them.
+-- Each row is an identifier by which a partner can name a job in an answer. The rows are written at cutoff 2, and only
+-- for destinations with answers or acknowledgments.
 CREATE TABLE quotes (
     -- The job.
     job_id uuid NOT NULL,
-    -- key, name, stem, serial or reference.
+    -- The identifier is the delivery key (key), the file's name (name), that name without its extension (stem), the
+    -- serial number (serial) or the builder's reference (reference). Each job here has exactly one of the kind key.
     kind text NOT NULL,
-    -- The word. A serial number has no leading zeros.
+    -- This is the identifier as text. A serial number has no leading zeros.
     quote text NOT NULL,
     -- The job's destination.
     destination_id uuid NOT NULL,
@@ -1792,19 +1870,21 @@ ALTER TABLE quotes ADD CONSTRAINT quotes_job_id_fkey FOREIGN KEY (job_id) REFERE
 GRANT SELECT ON quotes TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- The accepted losses whose publishes have all returned from the journals.
+-- Each row marks an accepted loss whose publishes were all restored from the journals.
 CREATE TABLE recovered_losses (
     -- The acceptance.
     loss_id bigint NOT NULL,
-    -- The destinations whose records of rows go on once their answers are read, if each answer fits a delivery.
+    -- The ledgers of these destinations resume once the partners' answers have been read, unless an answer is about a
+    -- lost file. Only the newest recovery has any.
     awaits_answers uuid[] NOT NULL,
-    -- Some record of rows has needed a person all the same.
+    -- If true, some ledger needed a person's confirmation despite the recovery.
     is_in_doubt boolean NOT NULL
 );
 ALTER TABLE recovered_losses ADD CONSTRAINT recovered_losses_pkey PRIMARY KEY (loss_id);
 ALTER TABLE recovered_losses ADD CONSTRAINT recovered_losses_loss_id_fkey FOREIGN KEY (loss_id) REFERENCES accepted_losses(id);
 
--- The positions of schedules that are no longer in force, for the schedule that continues them.
+-- Each row keeps the position of a schedule that is no longer active, so that a later schedule can continue its chain
+-- of periods.
 CREATE TABLE removed_schedules (
     -- As in schedules.
     chain uuid NOT NULL,
@@ -1856,7 +1936,8 @@ ALTER TABLE reply_fields ADD CONSTRAINT reply_fields_job_id_fkey FOREIGN KEY (jo
 GRANT SELECT ON reply_fields TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- Under keep_rows: the sent rows that the query has returned again. A purge keeps their keys.
+-- Under keep_rows, each row marks an already sent row that a query has returned again. A purge keeps its key in the
+-- ledger.
 CREATE TABLE reread_rows (
     -- The digest of the row's key.
     key uuid NOT NULL,
@@ -1873,7 +1954,7 @@ CREATE TABLE restores (
     mark bigint DEFAULT (uuid_hash_extended(gen_random_uuid(), (0)::bigint) & '9223372036854775807'::bigint) NOT NULL,
     -- What happened, or what was found.
     statement text NOT NULL,
-    -- The person, or the login that brought the witness.
+    -- This person declared the restore. If a host's witness revealed it, this is the host's database role.
     declared_by text NOT NULL,
     -- When it was declared.
     recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
@@ -1892,9 +1973,9 @@ CREATE TABLE retirements (
     destination_id uuid NOT NULL,
     -- The chains in removed_schedules that the retirement has closed.
     chains uuid[] NOT NULL,
-    -- The definitions of the schedules that the version in force has.
+    -- The active version has these schedules, which are kept here for undoing the retirement.
     schedules jsonb,
-    -- The definition of the expected files that the version in force has.
+    -- The active version has these [destination.expected] settings, which are kept here for undoing the retirement.
     expected jsonb
 );
 ALTER TABLE retirements ADD CONSTRAINT retirements_pkey PRIMARY KEY (destination_id);
@@ -1902,10 +1983,11 @@ ALTER TABLE retirements ADD CONSTRAINT retirements_destination_id_fkey FOREIGN K
 GRANT SELECT ON retirements TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- The row's position in it.
+-- The amount of each row that a file has taken, if the query names one. It goes with the row's entry.
 CREATE TABLE row_amounts (
     -- The batch.
     batch_id bigint NOT NULL,
+    -- The row has this position in its batch, as in row_entries.
     "position" integer NOT NULL,
     -- The digest of the row's key.
     key uuid NOT NULL,
@@ -1943,23 +2025,25 @@ CREATE TABLE row_balances (
 ALTER TABLE row_balances ADD CONSTRAINT row_balances_pkey PRIMARY KEY (destination_id);
 ALTER TABLE row_balances ADD CONSTRAINT row_balances_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
 
--- The rows that one build has taken from one query, or that a person has skipped or released.
+-- Each row is a batch of a ledger: the rows of one query in one build, piece or balance, or in one decision by a
+-- person. Each row of a batch has a position in it.
 CREATE TABLE row_batches (
-    -- A later batch of a record has a higher id, and newer versions of rows.
+    -- A later batch of a ledger has a higher id, and newer versions of rows.
     id bigint NOT NULL,
-    -- The record.
+    -- The batch belongs to this ledger.
     record_id integer NOT NULL,
-    -- file, skip, release or balance.
+    -- The kind is file for a build, and balance for a balance. A skip has rows that a person marked as already sent or
+    -- wrote off, without a file. A release is a person's decision to send rows again.
     kind text NOT NULL,
     -- The job that built the file.
     job_id uuid,
     -- The attempt in which it did so.
     attempt_id uuid,
-    -- The person who skipped or released the rows.
+    -- This person skipped the rows, wrote them off, or decided to send them again.
     decided_by text,
     -- That person's reason.
     reason text,
-    -- The rule under which the rows were taken.
+    -- The batch took its rows under this rule, as in row_records.send.
     send text NOT NULL,
     -- For the replacement of a file that may have arrived: that file's batches. It takes their rows and no others.
     repeats bigint[],
@@ -1969,59 +2053,70 @@ CREATE TABLE row_batches (
     built_at timestamp with time zone,
     -- A skip that is not finished by this time is undone.
     expires_at timestamp with time zone,
-    -- A keyed digest of the query's parameters apart from the period. Each scope has its own :delivered_until.
+    -- This is a keyed digest of the query's parameters, apart from its period. Each such scope has its own watermark.
     scope_digest bytea,
-    -- The value of :delivered_until that the query got.
+    -- The batch's query got this time as :delivered_until. For a balance, it is the value that a build would get, and
+    -- the query got horizon instead. It moves back when the batch's late rows become due, so that builds find them.
     since timestamp with time zone,
-    -- The value that :delivered_until gets from this batch. It is null if rows up to that time may still be owed.
+    -- The watermark moves to this time once the batch has arrived. It is null if the batch must not move the watermark,
+    -- for example because it did not read its query's whole result.
     covers_until timestamp with time zone,
     -- How many rows the query has returned.
     rows_read integer DEFAULT 0 NOT NULL,
-    -- How many of them the batch has taken, or how many rows were released.
+    -- The batch took this many of the rows that it read. For a release, it counts the rows to send again.
     rows_taken integer DEFAULT 0 NOT NULL,
     -- How many changed rows had to wait, because their older version is in an open batch.
     rows_deferred integer DEFAULT 0 NOT NULL,
     -- At the last review, it was not settled whether its rows have arrived.
     is_open boolean DEFAULT true NOT NULL,
-    -- The positions of the rows that have arrived or still may. The other rows are returned, and go into the next file.
+    -- The rows at these positions have arrived or still may, and the batch's other rows are owed again. It starts as
+    -- {[0,)}, which means all positions, including those that the batch never takes. It has nothing to do with rows on
+    -- hold.
     held int4multirange DEFAULT '{[0,)}'::int4multirange NOT NULL,
-    -- The value of held that row_entries.is_current reflects. No batch begins until the two are equal.
+    -- The entries and owed rows already reflect this value of held. No build or skip begins a batch in the ledger until
+    -- the two are equal.
     applied int4multirange DEFAULT '{[0,)}'::int4multirange NOT NULL,
-    -- When it last turned out that returned rows have arrived after all, or may have.
+    -- At this time, rows that were owed again last turned out to have arrived after all, or possibly so.
     revived_at timestamp with time zone,
-    -- A later batch has taken or released one of its rows.
+    -- If true, a later batch has taken one of this batch's rows, or a person has decided to send one again.
     was_passed boolean DEFAULT false NOT NULL,
-    -- When it last gave up positions. Every batch that begins later can take their rows.
+    -- At this time, rows of the batch last turned out not to have arrived, and became owed again. Any batch that begins
+    -- later can take them.
     returned_at timestamp with time zone,
-    -- Its returned rows become debts. False under send = "all", and for what had ended before debts were stored.
+    -- If true, the batch tracks owed rows, so its rows are recorded in row_debts if they do not arrive. It is false
+    -- under send = "all", and for batches that ended before owed rows were stored.
     counts_debts boolean DEFAULT false NOT NULL,
-    -- A debt may name it as its batch.
+    -- If true, the batch may have owed rows in row_debts, or it has rows that its builder dropped.
     has_debts boolean DEFAULT false NOT NULL,
-    -- A person has said that its rows must not go into another file.
+    -- If true, a person wants the batch's rows put on hold if they do not arrive, so that they do not go into another
+    -- file.
     holds_returned boolean DEFAULT false NOT NULL,
-    -- It was offered every row that was due.
+    -- If true, this is a file's batch that read its query's whole result, and repeats no earlier file.
     is_whole boolean DEFAULT false NOT NULL,
     -- The value of :period_end, if the query uses it.
     period_end timestamp with time zone,
     -- The source had all changes up to this time.
     source_time timestamp with time zone,
-    -- For a balance: how far it moved :delivered_until back.
+    -- A balance passed this time to the query as :delivered_until, to search further back for late rows.
     horizon timestamp with time zone,
     -- It takes at most this many rows.
     max_rows integer,
-    -- The due rows that it left owed: those past max_rows, and bad or held ones.
+    -- The batch left this many rows owed, because they were past max_rows, invalid, or blocked, as by being on hold.
+    -- Rows in rows_deferred are not counted.
     rows_left integer DEFAULT 0 NOT NULL,
-    -- How many fewer rows the builder reported than it got. It is 0 again once a person has dealt with them.
+    -- The builder received this many rows that it did not report as written. It is 0 again once a person has dealt with
+    -- them, or the whole file is owed again.
     rows_dropped integer DEFAULT 0 NOT NULL,
     -- While its file waits: how many of its rows the latest build has been offered.
     rows_seen integer DEFAULT 0 NOT NULL,
     -- While its file waits: how many of its rows the latest whole build was not offered.
     rows_gone integer DEFAULT 0 NOT NULL,
-    -- A reader of returns has found one of its rows.
+    -- If true, a bank has returned a payment from a file with this batch's rows.
     has_returns boolean DEFAULT false NOT NULL,
     -- When a row that it had found was last withdrawn. Null if none is withdrawn now.
     withdrawn_at timestamp with time zone,
-    -- The latest creation time among its rows, as the source wrote it, if the query names such a column.
+    -- This is the latest creation time among the batch's rows, as ISO text with the source's clock and time zone. It is
+    -- null if the query names no such column.
     latest_creation text COLLATE pg_catalog."C",
     -- Under keep_rows: each sent row that this build has read was taken, or recorded in reread_rows, at or after this
     -- time.
@@ -2052,33 +2147,39 @@ ALTER TABLE row_batches ADD CONSTRAINT row_batches_record_id_fkey FOREIGN KEY (r
 GRANT SELECT ON row_batches TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- The row's position in that batch.
+-- Each row is an owed row: one that was found, and has neither arrived nor been written off. A row that is still in the
+-- file of the batch that found it is not stored here, so an ordinary delivery writes nothing.
 CREATE TABLE row_debts (
     -- The digest of the row's key.
     key uuid NOT NULL,
-    -- The batch that found the row first. The query reaches back as far as it did for that batch.
+    -- This batch found the row first. While the row is owed, builds read as far back as that batch's query did, unless
+    -- the row is late or unsure.
     batch_id bigint NOT NULL,
-    -- The batches that owe the row. A range may also span batches of other records, which mean nothing here.
+    -- These batches owe the row. A range may also span batches of other ledgers, which mean nothing here.
     owed_by int8multirange NOT NULL,
     -- The digest of the row's newest values.
     digest bigint,
-    -- due: it goes into the next file. bad: the builder fails on it. held: a person holds it. late: only a balance
-    -- finds it. unsure: it is late, and may have left.
+    -- The row is due (it goes into the next file), bad (invalid), held (put on hold by a person), late or unsure. A
+    -- late row is older than the lookback, so only a balance finds it. An unsure row is late, and the ledger cannot
+    -- tell whether it was already sent.
     why text NOT NULL,
     -- The latest batch that was offered the row.
     seen_by bigint NOT NULL,
-    -- Its batch left it for a later file, so a decision about the file of that batch is not about this row.
+    -- If true, the row's batch left it for a later file, for example because of max_rows. A decision about that batch's
+    -- delivery covers the row only if it needs a person.
     is_surplus boolean DEFAULT false NOT NULL,
-    -- A later build should have been offered the row, and was not.
+    -- If true, a later build's query should have returned the row, and did not.
     is_missing boolean DEFAULT false NOT NULL,
-    -- The batch that has the row now. The debt ends when that has arrived.
+    -- This batch has taken the row since it became owed, and it is null if none has. The row stays owed until it has
+    -- arrived.
     carried_by bigint,
+    -- The row has this position in the batch carried_by.
     "position" integer,
-    -- The row does not leave by itself.
+    -- If true, no batch has the row, and it is missing or not due, so it will not be sent by itself.
     needs_person boolean GENERATED ALWAYS AS (((carried_by IS NULL) AND (is_missing OR (why <> 'due'::text)))) STORED NOT NULL,
-    -- The values of the key, for a bad row and for one that a balance has found.
+    -- These are the values of the row key. They are stored for an invalid row, and for one that a balance has found.
     words text[],
-    -- For a bad row: the builder's message, which may quote values.
+    -- The builder gave this message for an invalid row. It may quote the row's values.
     cause text,
     -- The amount that the row had in a file that was never sent, whose own amounts are deleted.
     amount numeric,
@@ -2092,18 +2193,23 @@ ALTER TABLE row_debts ADD CONSTRAINT row_debts_pkey PRIMARY KEY (key);
 CREATE INDEX ix_row_debts_batch ON row_debts USING btree (batch_id, needs_person, upper(owed_by));
 CREATE INDEX ix_row_debts_carrier ON row_debts USING btree (carried_by) WHERE (carried_by IS NOT NULL);
 
--- The row's place in the result of the query, from 0, counting the rows that were withheld.
+-- Each row is an entry of a ledger, for one row that a batch has taken. It has keyed digests, and no values.
+-- uq_row_entries_current allows one current entry for each key, which keeps a row from being sent twice.
 CREATE TABLE row_entries (
-    -- The digest of the row's key. Each record has its own secret, so no two records share one.
+    -- This is the digest of the row key. Each ledger has its own secret, so no two ledgers share a digest.
     key uuid NOT NULL,
-    -- The digest of the row's values. It is null if a person has named the key of a row that the query did not return.
+    -- This digest of the row's values tells its versions apart. It is null if the values are unknown, because a person
+    -- named a row that the query did not return, or a restore made them uncertain.
     digest bigint,
     -- The batch.
     batch_id bigint NOT NULL,
+    -- This is the row's place in its batch, from 0. For a build, it is the place in the query's result, counting the
+    -- rows that were not taken. The index on batches groups entries in chunks of 16,384 positions (position >> 14).
     "position" integer NOT NULL,
-    -- This is the latest entry of its key that is neither returned nor released.
+    -- If true, the row counts as sent because of this entry. It is the latest entry of its key whose row is neither
+    -- owed again nor marked to be sent again.
     is_current boolean DEFAULT true NOT NULL,
-    -- The batch by which a person has let the row leave again.
+    -- A person decided to send the row again, and this batch of the kind release records that decision.
     released_by bigint,
     CONSTRAINT ck_row_entries_released CHECK (((released_by IS NULL) OR (NOT is_current)))
 );
@@ -2129,14 +2235,17 @@ GRANT INSERT (upload_id, batch_id, positions) ON row_files TO waybill_worker;
 GRANT SELECT ON row_files TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- The row's position in the batch.
+-- Each row is a label: an identifier, such as a trace number or a line number, that the partner quotes in place of a
+-- row key. It leads to a position in a batch, and is deleted with the row's entry.
 CREATE TABLE row_labels (
     -- The batch.
     batch_id bigint NOT NULL,
-    -- The first eight bytes of the SHA-256 of the file in which the row has this label.
+    -- The row has this label only in one file, which the first eight bytes of its SHA-256 identify (see
+    -- file_hash_prefix).
     file bigint NOT NULL,
-    -- The digest of the label, with the secret of the record.
+    -- This is the digest of the label, keyed with the ledger's secret.
     label uuid NOT NULL,
+    -- The row's position in the batch.
     "position" integer NOT NULL,
     -- Tells the files within an archive apart.
     member integer NOT NULL
@@ -2145,9 +2254,10 @@ ALTER TABLE row_labels ADD CONSTRAINT row_labels_pkey PRIMARY KEY (label, file, 
 CREATE INDEX ix_row_labels_row ON row_labels USING btree (batch_id, "position");
 GRANT INSERT ON row_labels TO waybill_worker;
 
--- One record of rows for each query of a destination and each row_key that it has had.
+-- Each row is a ledger, the list of a query's sent and owed rows. A destination has one for each query, and for each
+-- row key that the query has had.
 CREATE TABLE row_records (
-    -- The record's identity.
+    -- This identifies the ledger. Other tables call it record_id.
     id integer NOT NULL,
     -- The destination.
     destination_id uuid NOT NULL,
@@ -2155,21 +2265,26 @@ CREATE TABLE row_records (
     query text NOT NULL,
     -- The columns that identify a row.
     row_key text[] NOT NULL,
-    -- Which rows leave: once, changes or all.
+    -- The rule is once (each row is sent once), changes (a row is sent again whenever its values change) or all (every
+    -- file has all rows).
     send text NOT NULL,
-    -- The key of its digests. Only workers and the API can read it.
+    -- The ledger's digests are computed with this key. Only workers and the API can read it.
     secret bytea DEFAULT (uuid_send(gen_random_uuid()) || uuid_send(gen_random_uuid())) NOT NULL,
-    -- Since when the version in force lacks this query or row_key; null while it has them.
+    -- Since this time, the destination's active version lacks this query or row key. A retired ledger is kept, but no
+    -- build uses it. It is null while the ledger is in use.
     retired_at timestamp with time zone,
-    -- The ledger may lack rows that were sent or written off, and no person has confirmed it since.
+    -- If true, the ledger may lack rows that were sent or written off. Jobs wait until a person has confirmed it.
     lacks_earlier_files boolean NOT NULL,
-    -- The database in which the record is known to be complete.
+    -- The ledger is known to be complete in the database with this system identifier and known_timeline. After a
+    -- restore or failover, jobs wait until a person or a recovery confirms it. It is 0 for a ledger whose earlier use a
+    -- restore may have lost.
     known_system bigint NOT NULL,
     -- Its timeline.
     known_timeline bigint NOT NULL,
-    -- The address at which its rows have arrived. Null until a host has reported one.
+    -- The ledger is valid only for this receiver, the account and folder that get the files. It is null until a host
+    -- has reported one.
     receiver text,
-    -- The databases that are known to hold its rows.
+    -- These source databases are known to have the same rows, so the ledger is valid for each of them.
     sources text[] DEFAULT '{}'::text[] NOT NULL,
     -- The types of the key's columns, as far as they decide how a key is spelt.
     key_type text,
@@ -2177,15 +2292,17 @@ CREATE TABLE row_records (
     question text,
     -- The new source, the new type, the digest of the new scope, or the id of the earlier destination.
     question_about text,
-    -- For a record that a person's answer has set aside: the name of its query.
+    -- If a person's answer has set the ledger aside, as for another receiver or source, this is the name of its query.
     former_query text,
-    -- A purge has forgotten rows that were found up to this time.
+    -- A purge has deleted entries of rows that were found up to this time.
     purged_until timestamp with time zone,
     -- The scopes that a person has allowed to begin in 1970 after a purge.
     scopes_past_purge bytea[] DEFAULT '{}'::bytea[] NOT NULL,
-    -- A balance that reaches further back may meet rows that a restore or a new key has forgotten.
+    -- Before this time, the ledger may lack rows that were sent, because of a restore, a new row key or a purge. A
+    -- balance that reads further back reports unknown rows as unsure, and not merely as late. The value infinity
+    -- applies that to all times.
     checked_since timestamp with time zone DEFAULT '-infinity'::timestamp with time zone NOT NULL,
-    -- The last batch before the latest restore was confirmed.
+    -- This was the last batch when a person confirmed the ledger after a restore. It is null if that never happened.
     restored_after bigint,
     -- True if the last question about the destination's ledgers was answered with yes.
     last_answer boolean,
@@ -2203,7 +2320,8 @@ GRANT SELECT (id, destination_id, query, row_key, send, retired_at, lacks_earlie
 GRANT SELECT (id, destination_id, query, row_key, send, secret, retired_at, lacks_earlier_files, known_system,
     known_timeline) ON row_records TO waybill_corrector;
 
--- The values that rows have had in the columns that their query lists under find_by.
+-- Each row lets people find a row by a column that its query lists under find_by. Only digests are stored, and never
+-- the values.
 CREATE TABLE row_search_terms (
     -- The digest of the column's name and value, with the secret of the ledger.
     term uuid NOT NULL,
@@ -2213,7 +2331,8 @@ CREATE TABLE row_search_terms (
 ALTER TABLE row_search_terms ADD CONSTRAINT row_search_terms_pkey PRIMARY KEY (term, key);
 CREATE INDEX ix_row_search_terms_key ON row_search_terms USING btree (key);
 
--- The sums of row_amounts, which triggers keep current.
+-- Each row is a subtotal of row_amounts, for one batch, chunk of 1,024 positions, currency and number of decimal
+-- places. Triggers keep the subtotals current.
 CREATE TABLE row_sums (
     -- The batch.
     batch_id bigint NOT NULL,
@@ -2253,7 +2372,7 @@ ALTER TABLE scheduled_jobs ADD CONSTRAINT scheduled_jobs_job_id_fkey FOREIGN KEY
 GRANT SELECT ON scheduled_jobs TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- How far each schedule in force has come.
+-- Each row records how far an active schedule has come.
 CREATE TABLE schedules (
     -- The destination.
     destination_id uuid NOT NULL,
@@ -2261,13 +2380,15 @@ CREATE TABLE schedules (
     name text NOT NULL,
     -- As in the destination's rules.
     definition jsonb NOT NULL,
-    -- When its times were last changed, or the time of a run that is left out. Nothing before it is due.
+    -- No run at or before this time is due. It is when the schedule's times last changed, or the time of a run that was
+    -- skipped.
     since timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    -- The last one that was dealt with, where the next period begins.
+    -- The schedule's last run was due at this time, at which the next period begins.
     last_occurrence timestamp with time zone,
     -- Set while the chain has a row in open_periods that nobody has closed.
     problem text,
-    -- The database in which last_occurrence is known to be true.
+    -- last_occurrence is known to be correct in the database with this system identifier and known_timeline. After a
+    -- restore or failover, the schedule stops until it is resumed.
     known_system bigint NOT NULL,
     -- Its timeline.
     known_timeline bigint NOT NULL,
@@ -2277,14 +2398,15 @@ CREATE TABLE schedules (
     began_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     -- The first period starts no earlier, because a person closed a former chain at this time.
     earliest_start timestamp with time zone,
-    -- Where the chain's first period started. It is null before the first run, and -infinity if that run is not on
-    -- record.
+    -- The chain's first period started at this time. It is null before the first run, and -infinity if the start is not
+    -- known.
     first_start timestamp with time zone,
     -- When the chain last came back from removed_schedules. A rename does not count.
     returned_at timestamp with time zone,
-    -- Says which run was last left out under the version in force, and why.
+    -- This text says which run was last skipped under the active version, and why.
     left_out text,
-    -- Set if the schedule's own times give several runs one name. It needs a person until another version is in force.
+    -- It is set if the schedule's own times give several runs the same file name. That needs attention until another
+    -- version is active.
     repeated_clash text
 );
 ALTER TABLE schedules ADD CONSTRAINT schedules_chain_key UNIQUE (chain);
@@ -2294,19 +2416,21 @@ GRANT SELECT ON schedules TO waybill_api, waybill_corrector, waybill_reader, way
     waybill_worker;
 GRANT UPDATE (since, last_occurrence, known_system, known_timeline) ON schedules TO waybill_api;
 
--- A destination's counter.
+-- Each row is a destination's counter of serial numbers.
 CREATE TABLE serial_numbers (
     -- The destination.
     destination_id uuid NOT NULL,
     -- The number that was given last.
     last bigint,
-    -- A person stated this one as the last; none up to it is given again.
+    -- No number up to this one may be freed for reuse, as when a person has stated it as the last one. It applies only
+    -- to the present round.
     spent_through bigint,
     -- The database in which last is known to be true.
     known_system bigint NOT NULL,
     -- Its timeline.
     known_timeline bigint NOT NULL,
-    -- It grows whenever numbers may come again for another reason than a new period.
+    -- The round increases whenever numbers may repeat for another reason than a new period, such as a wrap-around. A
+    -- number is unique within its round, and within its period if the counter is reset.
     round integer DEFAULT 1 NOT NULL,
     -- The day of the first statement after the latest restore. Each period up to it needs its own.
     doubted_until date
@@ -2336,7 +2460,7 @@ GRANT SELECT ON served_versions TO waybill_api, waybill_corrector, waybill_reade
 
 -- Who has, or waits for, a session with a server whose sessions are limited.
 CREATE TABLE session_slots (
-    -- An attempt, a look or a check.
+    -- This id identifies the user of the session: an attempt, a later check of the partner's server, or a server check.
     holder uuid NOT NULL,
     -- Lower ones come first.
     turn bigint NOT NULL,
@@ -2350,7 +2474,8 @@ ALTER TABLE session_slots ADD CONSTRAINT session_slots_pkey PRIMARY KEY (holder)
 GRANT DELETE ON session_slots TO waybill_reconciler, waybill_recovery, waybill_worker;
 GRANT SELECT ON session_slots TO waybill_reconciler, waybill_recovery, waybill_worker;
 
--- A job's latest export that the contract kept from leaving.
+-- Each row records that a job's latest export was empty, or below the contract's min_rows or min_percent. The job then
+-- waits for approval, or ends without a file.
 CREATE TABLE small_exports (
     -- The job.
     job_id uuid NOT NULL,
@@ -2358,11 +2483,11 @@ CREATE TABLE small_exports (
     version integer NOT NULL,
     -- Rows, or bytes of a finished file. An approval covers no smaller export.
     size bigint NOT NULL,
-    -- The job is to end without a file, and not to wait.
+    -- If true, the contract has small = "skip", so the job ends without a file instead of waiting for approval.
     skip boolean NOT NULL,
     -- For people.
     why text NOT NULL,
-    -- Who let it leave. The audit has the reason.
+    -- This person approved sending the export. The audit log has the reason.
     approved_by text
 );
 ALTER TABLE small_exports ADD CONSTRAINT small_exports_pkey PRIMARY KEY (job_id);
@@ -2385,7 +2510,7 @@ CREATE TABLE source_notes (
 ALTER TABLE source_notes ADD CONSTRAINT source_notes_pkey PRIMARY KEY (destination_id, kind);
 ALTER TABLE source_notes ADD CONSTRAINT source_notes_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
 
--- Numbers of a period that are not given again, although no turn has them.
+-- Each row has the highest serial number of a period that must not be reused, although no delivery in turns has it.
 CREATE TABLE spent_serials (
     -- The destination.
     destination_id uuid NOT NULL,
@@ -2403,14 +2528,14 @@ ALTER TABLE spent_serials ADD CONSTRAINT spent_serials_destination_id_fkey FOREI
 GRANT SELECT ON spent_serials TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- A person's decision, made in advance, to replace unsent deliveries. Append-only: the newest of a destination is in
--- force.
+-- Each row is a setting for automatic retry: a person's advance decision to retry a destination's unsent deliveries.
+-- Rows are only added, and a destination's newest row is its active setting.
 CREATE TABLE standing_orders (
     -- The number by which replacements name it.
     id bigint NOT NULL,
     -- Whose jobs it is about.
     destination_id uuid NOT NULL,
-    -- Most replacements of one delivery by standing orders. 0 withdraws the order before.
+    -- A delivery is retried automatically at most this many times. 0 turns automatic retry off.
     times integer NOT NULL,
     -- Why, in the person's words.
     reason text NOT NULL,
@@ -2418,7 +2543,8 @@ CREATE TABLE standing_orders (
     ordered_by text NOT NULL,
     -- It covers jobs that fail after this.
     recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    -- The database in which the order was given. In another, the order may have been carried out or withdrawn already.
+    -- The setting was made in the database with this system identifier and known_timeline. After a restore or failover
+    -- it does not apply, because its retries may have been made already, or it may have been turned off.
     known_system bigint DEFAULT (database_history()).system NOT NULL,
     -- The timeline of that database.
     known_timeline bigint DEFAULT (database_history()).timeline NOT NULL,
@@ -2432,16 +2558,19 @@ ALTER TABLE standing_orders ADD CONSTRAINT standing_orders_destination_id_fkey F
 GRANT INSERT (destination_id, times, reason, ordered_by) ON standing_orders TO waybill_api;
 GRANT SELECT ON standing_orders TO waybill_api, waybill_corrector, waybill_reader;
 
--- Only a destination's latest turn can hold others up.
+-- Each row has a delivery's position in its destination's delivery order, and its serial number. A delivery gets the
+-- row when it is first claimed, and a piece when it is created.
 CREATE TABLE turns (
-    -- Stands for the key.
+    -- The delivery is identified by this original job.
     original_job_id uuid NOT NULL,
+    -- A later delivery has a higher position. Only the delivery with a destination's highest position can block later
+    -- ones, until it is delivered or a person lets them pass.
     "position" bigint NOT NULL,
     -- The destination.
     destination_id uuid NOT NULL,
     -- Null without serial numbers, once it was given back, and if its period had none left.
     serial bigint,
-    -- Who let later jobs pass, and so barred a replacement. The audit has the reason.
+    -- This person let later deliveries pass this one, which therefore cannot be retried. The audit log has the reason.
     released_by text,
     -- The round of the counter to which the number belongs.
     round integer DEFAULT 1 NOT NULL,
@@ -2484,7 +2613,8 @@ GRANT INSERT (upload_id, number, content, is_compressed) ON upload_chunks TO way
 GRANT SELECT ON upload_chunks TO waybill_api, waybill_worker;
 GRANT SELECT (upload_id) ON upload_chunks TO waybill_corrector;
 
--- A file that is or was kept for a delivery key. The row outlives the content.
+-- Each row is a stored file: one that a client uploaded, a kept file, or a partner's answer. The row outlives the
+-- content.
 CREATE TABLE uploads (
     -- Also the folder of its chunks in a bucket.
     id uuid NOT NULL,
@@ -2492,13 +2622,14 @@ CREATE TABLE uploads (
     in_bucket boolean NOT NULL,
     -- How many may exist. It is raised before a chunk is written.
     chunks integer DEFAULT 0 NOT NULL,
-    -- Set once all chunks are durable.
+    -- This is the file's size. It is null until all chunks are stored durably, so it also shows that the content is
+    -- complete.
     bytes bigint,
     -- Of the whole file; set with bytes.
     sha256 bytea,
     -- When to ask again whether it is needed. Null once its content is gone.
     review_at timestamp with time zone,
-    -- Since when no job may rely on it.
+    -- Since this time, no job may rely on the file. Its content is deleted afterwards.
     removed_at timestamp with time zone,
     -- The name that an uploaded file had at its sender, without folders.
     name text,
@@ -2547,12 +2678,12 @@ GRANT INSERT (message_id, job_id, destination_id, priority, ready_at) ON wakeups
 GRANT SELECT ON wakeups TO waybill_dispatcher, waybill_reader, waybill_recovery, waybill_worker;
 GRANT UPDATE (ready_at, taken_by, taken_token, taken_until, deliveries) ON wakeups TO waybill_worker;
 
--- Which events are kept for which receiver, also while no host runs. Addresses and secrets stay in the hosts'
--- configuration.
+-- Each row is a notification channel (a webhook, mail or chat), for which events are queued even while no host runs.
+-- Addresses and secrets stay in the hosts' configuration.
 CREATE TABLE webhooks (
     -- As in the configuration.
     name text NOT NULL,
-    -- The types of events that it gets.
+    -- The channel gets the events of these types. If the list is empty, it gets none.
     types text[] NOT NULL,
     -- Only this tenant's; null: all.
     tenant_id uuid,
@@ -2567,7 +2698,8 @@ GRANT INSERT (name, types, tenant_id, kind) ON webhooks TO waybill_dispatcher;
 GRANT SELECT ON webhooks TO waybill_api, waybill_dispatcher, waybill_reader;
 GRANT UPDATE (types, tenant_id, kind, refused_recipients) ON webhooks TO waybill_dispatcher;
 
--- Rows that were due and left their query before they were sent. They are not owed, but are sent if they return.
+-- Each row is a withdrawn row: one that was due, and left its query before it was sent. It is not owed, but is sent if
+-- it comes back.
 CREATE TABLE withdrawn_rows (
     -- The digest of the row's key.
     key uuid NOT NULL,
@@ -2575,7 +2707,8 @@ CREATE TABLE withdrawn_rows (
     batch_id bigint NOT NULL,
     -- The batches that owed the row. Null if only balances had seen it.
     owed_by int8multirange,
-    -- If it returns beyond the lookback, a person decides, because it was late already or may have been sent since.
+    -- If true, a person must decide about the row if it comes back beyond the lookback, because it was late already or
+    -- may have been sent since.
     needs_decision boolean NOT NULL
 );
 ALTER TABLE withdrawn_rows ADD CONSTRAINT withdrawn_rows_pkey PRIMARY KEY (key);
