@@ -141,7 +141,7 @@ misbehaving_python() {
     local lock=plugins/python/requirements.txt
     tools_of python "$lock" >/dev/null
     # Of the interface 0.2.0, which is served too.
-    contract=$PWD/wit/0.2.0 build misbehaving-python python plugins/misbehaving-python/misbehaving.py builder "$lock"
+    contract=$PWD/wit/0.2.0 build misbehaving-python python tests/plugins/misbehaving-python/misbehaving.py builder "$lock"
 }
 
 # This only builds the plugin that tests the sandbox.

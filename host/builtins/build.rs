@@ -6,30 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// What the plugins are made from, relative to the repository.
-const SOURCES: [&str; 23] = [
+const SOURCES: [&str; 7] = [
     "Cargo.lock",
     "wit",
     "plugins/build.sh",
     "plugins/sdk",
-    "plugins/csv-builder",
-    "plugins/fixed-width-builder",
-    "plugins/json-lines-builder",
-    "plugins/xml-builder",
-    "plugins/xlsx-builder",
-    "plugins/template-builder",
-    "plugins/file-builder",
-    "plugins/sftp-destination",
-    "plugins/https-destination",
-    "plugins/pain002-answers",
-    "plugins/x12-answers",
-    "plugins/csv-answers",
-    "plugins/answer-fields",
-    "plugins/json-answers",
-    "plugins/xml-answers",
-    "plugins/bank-returns",
-    "plugins/camt054-answers",
-    "plugins/nacha-answers",
-    "plugins/fixed-width-answers",
+    "plugins/builders",
+    "plugins/destinations",
+    "plugins/readers",
 ];
 
 /// Settings for the host's build, which mean nothing or the wrong thing for WebAssembly.

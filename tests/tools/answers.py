@@ -60,7 +60,7 @@ def iso_schema(version):
 
 
 def pain002_samples():
-    files = [*PLUGINS.glob("pain002-answers/samples/*.xml"), PLUGINS / "bundles/sepa/tests/answers/partly-accepted.xml"]
+    files = [*PLUGINS.glob("readers/pain002-answers/samples/*.xml"), PLUGINS / "bundles/sepa/tests/answers/partly-accepted.xml"]
     yield from (file.read_text() for file in [*files, *PAIN001.glob("test_fixtures/pain002*.xml")])
     generator = runpy.run_path(str(PAIN001 / "pain002/generator.py"))
     codes = sorted(generator["VALID_STATUS_CODES"])
@@ -106,7 +106,7 @@ def enrollments(version, birthdays):
 
 
 def x12_samples():
-    for file in PLUGINS.glob("x12-answers/samples/*"):
+    for file in PLUGINS.glob("readers/x12-answers/samples/*"):
         # The maps know no interchange without a group. The generated acknowledgments have a TA1 too.
         assert file.suffix == ".ta1" or x12n_document(params(), io.StringIO(file.read_text()), None, None), file
         yield file.read_text()

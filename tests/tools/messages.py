@@ -46,7 +46,7 @@ def messages(source: str) -> Iterator[str]:
 
 
 def sources() -> Iterator[Path]:
-    for folder in ("host/src", "host/*/src", "plugins/*/src"):
+    for folder in ("host/src", "host/*/src", "plugins/sdk/src", "plugins/*/*/src"):
         for path in sorted(REPOSITORY.glob(f"{folder}/**/*.rs")):
             relative = path.relative_to(REPOSITORY)
             if not TEST_CODE.search(relative.as_posix()):

@@ -2,11 +2,11 @@
 
 mod calls;
 mod native;
-#[path = "../../../plugins/csv-builder/src/options.rs"]
+#[path = "../../../plugins/builders/csv-builder/src/options.rs"]
 #[expect(dead_code, reason = "no host asks for its declarations here")]
 mod options;
 #[expect(dead_code, reason = "the benchmark labels no rows")]
-#[path = "../../../plugins/csv-builder/src/table.rs"]
+#[path = "../../../plugins/builders/csv-builder/src/table.rs"]
 mod table;
 
 #[tokio::main]

@@ -6,16 +6,16 @@ use std::path::Path;
 use waybill_rules::job::verdict::{NotDeliveredProof, Proof, WhyUnknown};
 
 const SOURCES: [&str; 10] = [
-    "csv-builder/src/options.rs",
-    "fixed-width-builder/src/options.rs",
-    "json-lines-builder/src/options.rs",
-    "xml-builder/src/options.rs",
-    "xlsx-builder/src/options.rs",
-    "template-builder/src/lib.rs",
-    "sftp-destination/src/lib.rs",
-    "sftp-destination/src/names.rs",
-    "sftp-destination/src/done.rs",
-    "https-destination/src/lib.rs",
+    "builders/csv-builder/src/options.rs",
+    "builders/fixed-width-builder/src/options.rs",
+    "builders/json-lines-builder/src/options.rs",
+    "builders/xml-builder/src/options.rs",
+    "builders/xlsx-builder/src/options.rs",
+    "builders/template-builder/src/lib.rs",
+    "destinations/sftp-destination/src/lib.rs",
+    "destinations/sftp-destination/src/names.rs",
+    "destinations/sftp-destination/src/done.rs",
+    "destinations/https-destination/src/lib.rs",
 ];
 
 /// The rows of the tables in a module's own comment.
@@ -51,11 +51,11 @@ fn every_setting_of_a_reader_is_in_its_page_as_its_source_has_it() -> anyhow::Re
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let document = std::fs::read_to_string(root.join("docs/reference/readers.md"))?;
     for source in [
-        "pain002-answers/src/lib.rs",
-        "x12-answers/src/lib.rs",
-        "csv-answers/src/options.rs",
-        "answer-fields/src/options.rs",
-        "fixed-width-answers/src/layout.rs",
+        "readers/pain002-answers/src/lib.rs",
+        "readers/x12-answers/src/lib.rs",
+        "readers/csv-answers/src/options.rs",
+        "readers/answer-fields/src/options.rs",
+        "readers/fixed-width-answers/src/layout.rs",
     ] {
         let text = std::fs::read_to_string(root.join("plugins").join(source))?;
         assert!(rows(&text).len() > 2, "{source} has no table");

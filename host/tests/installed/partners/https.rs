@@ -194,7 +194,7 @@ async fn a_self_signed_certificate_counts_if_it_is_in_the_ca_file() -> anyhow::R
 async fn the_example_plugin_creates_uploads_and_commits() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[]).await?;
     let api = HttpsApi::start(&acme).await?;
-    copy(&repository().join("plugins/upload-destination/bundle"), &acme.path("partners/tideway"))?;
+    copy(&repository().join("plugins/examples/upload-destination/bundle"), &acme.path("partners/tideway"))?;
     std::fs::copy(
         repository().join("target/plugins/upload-destination.wasm"),
         acme.path("partners/tideway/destination.wasm"),

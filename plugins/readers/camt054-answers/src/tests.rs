@@ -1,6 +1,6 @@
 use waybill_guest::testing::read_answer;
 
-pub const SAMPLE: &str = include_str!("../../bundles/sepa/tests/answers/return.xml");
+pub const SAMPLE: &str = include_str!("../../../bundles/sepa/tests/answers/return.xml");
 
 /// The findings between bars, or the failure's text.
 pub fn read(file: impl AsRef<[u8]>, settings: &[(&str, &str)]) -> String {

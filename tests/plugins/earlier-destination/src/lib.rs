@@ -6,7 +6,7 @@
 
 #[allow(unsafe_code, missing_docs, clippy::all, clippy::pedantic, reason = "generated code")]
 mod bindings {
-    wit_bindgen::generate!({ path: "../../wit/0.1.0", world: "destination" });
+    wit_bindgen::generate!({ path: "../../../wit/0.1.0", world: "destination" });
 }
 
 use bindings::waybill::partner::types::{Failure, FileFacts, Job};

@@ -5,7 +5,7 @@
 
 #[allow(unsafe_code, missing_docs, clippy::all, clippy::pedantic, reason = "generated code")]
 mod bindings {
-    wit_bindgen::generate!({ path: "../../wit/0.1.0", world: "builder" });
+    wit_bindgen::generate!({ path: "../../../wit/0.1.0", world: "builder" });
 }
 
 use bindings::waybill::partner::source::{Value, open};
