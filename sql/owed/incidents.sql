@@ -64,8 +64,8 @@ BEGIN
             SELECT one, row_number() OVER (ORDER BY one.created_at) AS place
             FROM export_jobs AS one
             WHERE id IN (
-                -- A finding has no column for its job, so the id is taken from the end of its text.
-                SELECT substring(finding FROM '\(job ([0-9a-f-]{36})\)$')::uuid
+                -- The identity of a finding about a job ends with the id of that job.
+                SELECT substring(subject FROM '/([0-9a-f-]{36})$')::uuid
                 FROM findings
                 WHERE incident_id = incident
             )

@@ -13,7 +13,8 @@ FROM acknowledged_findings AS snooze
 -- The subject of a finding about a destination begins with that destination's id, which has 36 characters.
 LEFT JOIN destinations AS destination ON destination.id::text = left(subject, 36)
 WHERE until > statement_timestamp()
-  -- Each branch is true if the snooze has ended early.
+  -- Each branch is true if the snooze has ended early. The three lists follow `Impact` in host/rules/src/attention/,
+  -- and a test compares them with it.
   AND NOT CASE
       -- The destination was fixed, and has come to need attention again.
       WHEN check_name = 'needs_attention' AND attention_since > acknowledged_at THEN true

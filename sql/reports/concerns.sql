@@ -218,7 +218,6 @@ BEGIN
                 'name', name,
                 'tenant', coalesce(tenant_name, tenant_id::text),
                 'enabled', enabled,
-                'attention_why', attention_why,
                 -- The destination is unreachable: its latest connections have failed.
                 'paused', pause_failures > 0,
                 'has_windows', rules @? '$.window[0]'

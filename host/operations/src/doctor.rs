@@ -4,6 +4,7 @@
 //! else that waits for a person.
 
 pub mod acknowledge;
+mod announcements;
 mod concerns;
 mod diagnosis;
 mod outbox;
@@ -15,17 +16,18 @@ use std::collections::{BTreeSet, HashMap};
 
 use time::{Duration, OffsetDateTime};
 use uuid::Uuid;
+use waybill_rules::attention::{AttentionKind, Source};
 use waybill_rules::policy::WaitReason;
 use waybill_store::Pool;
 use waybill_store::health::{self, DestinationHealth, Health};
 use waybill_store::hosts::{self, Host, HostRole};
 use waybill_store::order::{self, ShortCounter};
-use waybill_store::owed::findings::{RecordedFinding, Snoozed};
+use waybill_store::owed::findings::Snoozed;
 use waybill_store::owed::problems::{self, Problems};
 use waybill_store::rows::owed::{self, RowNote};
 
 pub use self::diagnosis::{AcknowledgedFinding, Diagnosis};
-use self::diagnosis::{note, problem, problem_at};
+use self::diagnosis::{check, check_at};
 use self::schedules::SchedulesAndVersions;
 pub use self::storage::DATABASE_DISK_ADVICE;
 use crate::error::OperationError;
@@ -40,16 +42,6 @@ const MOST_FILES: u16 = 50;
 const CLOCK_TOLERANCE_SECONDS: f64 = 5.0;
 const LEAST_FREE_MIB: u32 = 1024;
 const EXPIRY_NOTICE: Duration = Duration::days(14);
-/// The kinds of concerns that block jobs.
-const BLOCKING: [&str; 7] = [
-    "unknown_outcomes",
-    "undelivered",
-    "order_blocked",
-    "needs_attention",
-    "rows_held",
-    "rows_question",
-    "serial_held",
-];
 
 pub struct Examination {
     pub health: Health,
@@ -117,11 +109,15 @@ impl Examination {
     /// The diagnoses as people get them. A long list of files or answers ends with a line that counts the rest.
     pub fn report(&self) -> Vec<Diagnosis> {
         let mut diagnoses = self.diagnoses();
-        for one in diagnoses.iter_mut().filter(|one| concerns::has_check(&one.check)) {
-            let files =
-                self.problems.counts.iter().filter(|count| attention::check_of(count.state) == Some(&one.check));
+        for one in diagnoses.iter_mut().filter(|one| concerns::lists_each(&one.check)) {
+            let files = self
+                .problems
+                .counts
+                .iter()
+                .filter(|count| AttentionKind::of_delivery(count.state).as_ref() == Some(&one.check));
             let all = one.findings.len().max(files.map(|count| count.count as usize).sum());
-            if one.can_be_acknowledged() {
+            // Problems were limited when they were read.
+            if one.check.treatment().source != Source::Problem {
                 one.findings.truncate(MOST_FILES.into());
                 one.acknowledged.truncate(MOST_FILES.into());
             }
@@ -132,38 +128,15 @@ impl Examination {
         diagnoses
     }
 
-    /// The findings to announce by mail and chat. Those about single files are left out, because their problems are
-    /// announced separately.
-    pub(crate) fn findings_to_announce(&self) -> Vec<RecordedFinding> {
-        let follows_from_a_problem =
-            |check: &str| ["unknown_outcomes", "order_blocked", "unknown_file"].contains(&check);
-        let mut diagnoses = self.diagnoses();
-        diagnoses.retain(|one| one.serious && one.can_be_acknowledged() && !follows_from_a_problem(&one.check));
-        // Hosts write to their channels directly about this one.
-        diagnoses.retain(|one| one.check != "database_disk");
-        let mut all: Vec<_> = diagnoses.iter().flat_map(Diagnosis::recorded).collect();
-        all.retain(|one| {
-            one.check != "oldest_queued" || !one.destinations.iter().all(|id| self.lists_cause_of_wait(*id))
-        });
-        all
-    }
-
-    /// True if a listed problem already explains this destination's long wait. The wait is then left out, so that one
-    /// cause gives one item.
-    fn lists_cause_of_wait(&self, destination: Uuid) -> bool {
-        self.long_waits.get(&destination).is_some_and(|(reason, _)| reason.follows_from_a_problem())
-            && self.concerns.iter().any(|one| one.destination == destination && BLOCKING.contains(&one.kind.as_str()))
-    }
-
     fn of_database(&self) -> Vec<Diagnosis> {
         vec![
-            problem(
-                "restore",
+            check(
+                AttentionKind::Restore,
                 self.health.held.then(|| "the database was restored or failed over".to_owned()),
                 "Waybill is in recovery mode, so no job starts. Run `waybill database recover`.",
             ),
-            problem(
-                "database_settings",
+            check(
+                AttentionKind::DatabaseSettings,
                 self.health.unsafe_settings.iter().map(|name| format!("{name} is off")),
                 "Without fsync and full_page_writes a power failure can erase deliveries; without autovacuum the queue slows down. Turn them on.",
             ),
@@ -178,32 +151,37 @@ impl Examination {
                 .filter_map(|one| Some((one.id, format!("{} of {}: {}", one.name, one.tenant, find(one)?))))
                 .collect()
         };
-        let advice = |code| kinds::find(code).unwrap_or_default().advice;
+        let blocked = self.concerns.iter().filter(|one| one.kind == AttentionKind::NeedsAttention);
+        let blocked: HashMap<_, _> = blocked.map(|one| (one.destination, one.why.as_deref())).collect();
         let is_served = |one: &DestinationHealth| {
             self.hosts.iter().any(|host| host.runs(HostRole::Worker) && host.serves.contains(&one.id))
         };
         vec![
-            problem_at("unknown_outcomes", each(&|one| some(one.unknown, "waiting")), advice("unknown_outcomes")),
-            problem_at(
-                "needs_attention",
+            check_at(
+                AttentionKind::UnknownOutcomes,
+                each(&|one| some(one.unknown, "waiting")),
+                kinds::advice(&AttentionKind::UnknownOutcomes),
+            ),
+            check_at(
+                AttentionKind::NeedsAttention,
                 each(&|one| {
-                    let why = one.attention_why.as_ref().filter(|_| one.enabled)?;
+                    let why = blocked.get(&one.id)?.unwrap_or("no cause is recorded");
                     Some(format!(
                         "{}; waiting: {} queued",
                         crate::words::bounded(why.trim_end_matches('.'), 600),
                         one.queued
                     ))
                 }),
-                advice("needs_attention"),
+                kinds::advice(&AttentionKind::NeedsAttention),
             ),
-            problem_at(
-                "unserved",
+            check_at(
+                AttentionKind::Unserved,
                 each(&|one| some(one.queued, "queued").filter(|_| one.enabled && !is_served(one))),
                 "No running worker has loaded the bundle for these destinations. See `waybill partner list` and \
                  `waybill host list`.",
             ),
-            problem_at(
-                "oldest_queued",
+            check_at(
+                AttentionKind::OldestQueued,
                 each(&|one| {
                     (one.enabled
                         && one.oldest_queued_seconds > QUEUED_TOO_LONG_SECONDS
@@ -218,8 +196,8 @@ impl Examination {
                 }),
                 "A job has been due for over an hour. See `waybill job explain` for what it is waiting for.",
             ),
-            problem_at(
-                "swept_often",
+            check_at(
+                AttentionKind::SweptOften,
                 each(&|one| some(one.swept_often, "queued")),
                 "Workers were notified of these jobs three times, but none received the notification. Check the \
                  broker and `waybill outbox list`.",
@@ -233,8 +211,8 @@ impl Examination {
             let left = counted(one.remaining.unsigned_abs(), "number");
             format!("{} of {}: {left} left{period}, up to {}", one.destination_name, one.tenant, one.limit)
         };
-        vec![problem_at(
-            "serial_runs_out",
+        vec![check_at(
+            AttentionKind::SerialRunsOut,
             self.short_counters.iter().map(|one| (one.destination, finding(one))),
             "When no serial number is left, the next job fails and blocks later ones. Agree with the partner on \
              more digits in `{serial:N}`, a higher `last`, or a counter that restarts, as in `serial = { first = \
@@ -251,27 +229,27 @@ impl Examination {
         broker.extend((brokers.len() > 1).then(|| "some hosts use PostgreSQL and others NATS".to_owned()));
         vec![
             if self.health.is_read_only {
-                problem(
-                    "hosts",
+                check(
+                    AttentionKind::Hosts,
                     ["no host can work, because the database is read-only".to_owned()],
                     "Cloud providers make a database read-only when its disk is full. Free up space, turn \
                      `default_transaction_read_only` off, and restart the hosts.",
                 )
             } else {
-                problem(
-                    "hosts",
+                check(
+                    AttentionKind::Hosts,
                     missing.map(|role| format!("no running host has the role {}", role.as_str())),
                     "Deliveries need both of the host roles worker and upkeep. Start `waybill serve`. If it is \
                      running, read its log: the database's disk may be full.",
                 )
             },
-            problem(
-                "broker",
+            check(
+                AttentionKind::Broker,
                 broker,
                 "Jobs wait, and none is lost. Check that NATS runs with JetStream (`-js`), and that all hosts have the same `[broker]`.",
             ),
-            problem(
-                "clock",
+            check(
+                AttentionKind::Clock,
                 self.each_host(|host| {
                     Some(host.report.clock_ahead_seconds)
                         .filter(|ahead| ahead.abs() > CLOCK_TOLERANCE_SECONDS)
@@ -280,16 +258,16 @@ impl Examination {
                 "This host's clock differs from the database's, so bucket uploads, webhooks and sign-ins may fail. \
                  Run NTP on both machines.",
             ),
-            problem(
-                "disk",
+            check(
+                AttentionKind::Disk,
                 self.each_host(|host| {
                     host.report.free_mib.filter(|free| *free < LEAST_FREE_MIB).map(|free| format!("{free} MiB free"))
                 }),
                 "Free up space in the data directory. Files are built there, so jobs wait while it is full.",
             ),
             self.of_bundles(),
-            problem(
-                "logins",
+            check(
+                AttentionKind::Logins,
                 self.each_host(|host| {
                     let logins = &host.report.refused_logins;
                     (!logins.is_empty()).then(|| format!("cannot log in to the database as {}", logins.join(", ")))
@@ -297,15 +275,15 @@ impl Examination {
                 "Work that needs these database roles is blocked. Make sure that the host has their current \
                  passwords. The database's error is in the host's log.",
             ),
-            problem(
-                "reload",
+            check(
+                AttentionKind::Reload,
                 self.each_host(|host| {
                     host.report.reload_refused.then(|| "did not reload its configuration".to_owned())
                 }),
                 "The host still uses its previous settings. Fix the error shown in its log, and reload again.",
             ),
-            note(
-                "needs_restart",
+            check(
+                AttentionKind::NeedsRestart,
                 self.each_host(|host| Some(host.report.needs_restart.join(", ")).filter(|keys| !keys.is_empty())),
                 "These settings have changed, but a reload cannot apply them. Restart the host.",
             ),
@@ -323,27 +301,27 @@ impl Examination {
             format!("the token {} {} {ends} at {}", token.name, crate::ids::token_label(token.id), token.expires_at)
         });
         vec![
-            problem(
-                "expiry",
+            check(
+                AttentionKind::Expiry,
                 ending.chain(tokens),
                 "These credentials have expired, or will within 14 days. Renew them. A Waybill token stays listed \
                  until a new one with the same name is used, or you run `waybill token revoke ID`.",
             ),
-            problem(
-                "keys",
+            check(
+                AttentionKind::Keys,
                 expiries().filter_map(|one| Some(format!("{} cannot be used: {}", one.what, one.unusable.as_ref()?))),
                 "An unusable key blocks the destination's jobs or, if it is a key for answers, the reading of \
                  answers. Fix the key, then run `waybill partner check`.",
             ),
-            note(
-                "signs_finished_files",
+            check(
+                AttentionKind::SignsFinishedFiles,
                 self.hosts.iter().flat_map(|host| host.report.signs_finished_files.clone()),
                 "Anyone who can create jobs for these destinations can have any file signed with your key. To \
                  prevent that, set `files = false` under [destination.rules]. If you need uploads, limit tokens to \
                  their destinations, or set `approval = true`.",
             ),
-            note(
-                "expiry_unknown",
+            check(
+                AttentionKind::ExpiryUnknown,
                 expiries().filter(|one| one.at.is_none() && one.unusable.is_none()).map(|one| one.what.clone()),
                 "The host cannot determine when these credentials expire.",
             ),
@@ -351,8 +329,8 @@ impl Examination {
     }
 
     fn of_bundles(&self) -> Diagnosis {
-        let mut diagnosis = problem(
-            "bundles",
+        let mut diagnosis = check(
+            AttentionKind::Bundles,
             self.hosts.iter().flat_map(|host| host.report.refused_bundles.clone()),
             "Fix the bundle. Until then, hosts that loaded an earlier version keep delivering with it, unless the \
              change requires encryption, signing or approval.",
@@ -394,11 +372,12 @@ mod tests {
 
     use super::*;
 
-    fn found(health: Health, report: &Value) -> Vec<String> {
+    /// An installation with one running host, which has sent this report.
+    pub(super) fn examination(health: Health, report: &Value) -> Examination {
         let then = "1970-01-01T00:00:00Z";
         let host = json!({ "id": "a", "version": "", "roles": ["worker", "upkeep"], "serves": [], "running": true,
                            "started_at": then, "seen_at": then, "report": report });
-        let examination = Examination {
+        Examination {
             long_waits: HashMap::new(),
             row_notes: Vec::new(),
             health,
@@ -409,8 +388,20 @@ mod tests {
             hosts: vec![serde_json::from_value(host).unwrap()],
             now: OffsetDateTime::UNIX_EPOCH,
             schedules: SchedulesAndVersions::default(),
-        };
-        examination.diagnoses().into_iter().filter(|one| !one.findings.is_empty()).map(|one| one.check).collect()
+        }
+    }
+
+    fn found(health: Health, report: &Value) -> Vec<String> {
+        let diagnoses = examination(health, report).diagnoses();
+        diagnoses.into_iter().filter(|one| !one.findings.is_empty()).map(|one| one.check.into()).collect()
+    }
+
+    #[test]
+    fn the_doctor_has_one_check_for_each_kind() {
+        let diagnoses = examination(Health::default(), &json!({})).diagnoses();
+        let mut checks: Vec<_> = diagnoses.into_iter().map(|one| one.check).collect();
+        checks.sort();
+        assert_eq!(checks, AttentionKind::ALL);
     }
 
     #[test]

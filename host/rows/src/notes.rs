@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use time::{Duration, OffsetDateTime};
 use waybill_plugin::{RowFilter, SeenSources};
+use waybill_rules::attention::AttentionKind;
 use waybill_source::Origin;
 use waybill_store::Timestamp;
 
@@ -12,20 +13,23 @@ const ORDINARY_LAG: Duration = Duration::minutes(1);
 /// A longer lag needs a person.
 const LONGEST_LAG: Duration = Duration::hours(1);
 
-/// The text of each note, by the name of the doctor's check. Checks with nothing to report are left out.
-pub fn source_notes(seen: &SeenSources, filter: Option<&RowFilter>) -> BTreeMap<&'static str, String> {
+/// The text of each note, by its kind. Kinds with nothing to report are left out.
+pub fn source_notes(seen: &SeenSources, filter: Option<&RowFilter>) -> BTreeMap<AttentionKind, String> {
     let mut notes = BTreeMap::<_, Vec<_>>::new();
     for (query, origin) in &seen.origins {
         let mut note = |check, text: &str| notes.entry(check).or_default().push(format!("The query {query}: {text}"));
         for doubt in &origin.doubts {
-            note("source_in_doubt", doubt);
+            note(AttentionKind::SourceInDoubt, doubt);
         }
         let lag = if origin.stalled.is_some() { Duration::MAX } else { origin.now - origin.complete_until() };
         if let Some(words) = lag_in_words(origin).filter(|_| seen.lacks_period || lag > ORDINARY_LAG) {
-            note(if lag > LONGEST_LAG { "source_behind" } else { "source_in_doubt" }, &words);
+            note(if lag > LONGEST_LAG { AttentionKind::SourceBehind } else { AttentionKind::SourceInDoubt }, &words);
         }
         if filter.is_some_and(|filter| filter.withholds(query) && filter.progress(query).is_cut_short()) {
-            note("rows_limited", "It returned as many rows as its LIMIT allows, so others may never be selected.");
+            note(
+                AttentionKind::RowsLimited,
+                "It returned as many rows as its LIMIT allows, so others may never be selected.",
+            );
         }
     }
     notes.into_iter().map(|(check, sentences)| (check, sentences.join(" "))).collect()

@@ -5,6 +5,7 @@
 pub mod access;
 pub mod answers;
 pub mod api;
+pub mod attention;
 pub mod calendar;
 pub mod calendar_file;
 pub mod counting;

@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use sqlx::types::Json;
 use uuid::Uuid;
+use waybill_rules::attention::AttentionKind;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -47,8 +48,6 @@ pub struct DestinationHealth {
     /// Its name, or its id if it has none.
     pub tenant: String,
     pub enabled: bool,
-    /// What a person has to fix, if the destination needs attention.
-    pub attention_why: Option<String>,
     pub paused: bool,
     pub has_windows: bool,
     pub queued: u32,
@@ -98,7 +97,8 @@ pub async fn is_read_only(pool: &Pool) -> Result<bool, StoreError> {
 /// Something that does not go on, or is overdue, until a person acts.
 #[derive(Debug, Clone, serde::Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Concern {
-    pub kind: String,
+    #[schemars(with = "String")]
+    pub kind: AttentionKind,
     pub tenant: Uuid,
     pub destination: Uuid,
     pub destination_name: String,

@@ -96,6 +96,6 @@ fn set_gauges(examination: &Examination) {
             .set(number(examination.hosts.iter().filter(|host| host.runs(role)).count()));
     }
     for diagnosis in examination.diagnoses() {
-        gauge!(metric::CHECK, "check" => diagnosis.check).set(number(diagnosis.findings.len()));
+        gauge!(metric::CHECK, "check" => String::from(diagnosis.check)).set(number(diagnosis.findings.len()));
     }
 }

@@ -9,6 +9,7 @@ use waybill_operations::explain::{AnswerKind, DeliveryState, Story};
 use waybill_operations::owed::attention;
 use waybill_operations::{Action, JobRef, OperationError, jobs, rows, verbs};
 use waybill_rules::answers::AnswerResult;
+use waybill_rules::attention::AttentionKind;
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::rows::RowsWait;
 use waybill_store::owed::problems::FileState;
@@ -83,10 +84,16 @@ impl World {
         self.answer_questions().await?;
         self.db.ask("close_problems()::text").await?;
         for concern in attention::all_concerns(&self.db.api, None, None).await? {
-            match (concern.job, concern.kind.as_str()) {
+            match (concern.job, concern.kind) {
                 (Some(job), _) => Box::pin(self.follow_explanation(job)).await?,
-                (None, "rows_missed") => self.decide_missed_rows().await?,
-                (None, "rows_without_job" | "rows_backlog" | "rows_held" | "rows_question") => {}
+                (None, AttentionKind::RowsMissed) => self.decide_missed_rows().await?,
+                (
+                    None,
+                    AttentionKind::RowsWithoutJob
+                    | AttentionKind::RowsBacklog
+                    | AttentionKind::RowsHeld
+                    | AttentionKind::RowsQuestion,
+                ) => {}
                 (None, other) => bail!("the operator has no advice about {other}"),
             }
         }

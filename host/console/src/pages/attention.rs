@@ -10,6 +10,7 @@ use waybill_api::verbs::Resume;
 use waybill_operations::owed::attention::Attention;
 use waybill_operations::owed::inbox::{self, About, Item};
 use waybill_operations::{OperationError, row_words};
+use waybill_rules::attention::AttentionKind;
 use waybill_store::health::Concern;
 
 use super::job_actions::{dismiss, in_a_row};
@@ -75,7 +76,7 @@ async fn row_with_action(visit: &Visit<'_>, item: &Item<'_>) -> Result<Markup> {
 fn form_without_job(about: About<'_>) -> Option<Form> {
     match about {
         About::File(missing) => Some(dismiss(missing.id)),
-        About::Concern(Concern { kind, destination, .. }) if kind == "needs_attention" => Some(
+        About::Concern(Concern { kind: AttentionKind::NeedsAttention, destination, .. }) => Some(
             Form::new::<Resume>("Resume", json!({ "destination": destination }))
                 .means("Fix the cause first. Waiting jobs are retried as soon as you resume."),
         ),
@@ -134,23 +135,29 @@ fn page_of(visit: &Visit<'_>, about: About<'_>) -> String {
 }
 
 /// The tab of the destination's page that has the remedy for this kind of concern.
-fn tab_of(kind: &str) -> &'static str {
+fn tab_of(kind: &AttentionKind) -> &'static str {
     match kind {
-        "schedule_stuck" => "schedule",
-        "answers_not_fetched" | "answer_overdue" => "answers",
-        "serial_held" | "standing_order_held" | "needs_attention" | "query_fails" => "setup",
-        "source_behind" | "balance_failed" => "rows",
-        _ if kind.starts_with("rows_") => "rows",
+        AttentionKind::ScheduleStuck => "schedule",
+        AttentionKind::AnswersNotFetched | AttentionKind::AnswerOverdue => "answers",
+        AttentionKind::SerialHeld
+        | AttentionKind::StandingOrderHeld
+        | AttentionKind::NeedsAttention
+        | AttentionKind::QueryFails => "setup",
+        AttentionKind::SourceBehind | AttentionKind::BalanceFailed => "rows",
+        _ if kind.code().starts_with("rows_") => "rows",
         _ => "overview",
     }
 }
 
 /// `None` if what the check finds is fixed outside the console.
-fn page_of_check(check: &str) -> Option<&'static str> {
+const fn page_of_check(check: &AttentionKind) -> Option<&'static str> {
     match check {
-        "open_periods" | "schedules_overlap" | "query_changed" | "bundles" => Some("/partners"),
-        "dead_letters" => Some("/system/dead-letters"),
-        "restore" => Some("/system/database"),
+        AttentionKind::OpenPeriods
+        | AttentionKind::SchedulesOverlap
+        | AttentionKind::QueryChanged
+        | AttentionKind::Bundles => Some("/partners"),
+        AttentionKind::DeadLetters => Some("/system/dead-letters"),
+        AttentionKind::Restore => Some("/system/database"),
         _ => None,
     }
 }

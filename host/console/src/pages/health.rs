@@ -15,7 +15,7 @@ use crate::widgets::text::{prose, time};
 const MOST_FINDINGS: usize = 10;
 
 pub(super) fn findings(visit: &Visit<'_>, checks: &[Diagnosis]) -> Markup {
-    let name = |check: &Diagnosis| check.check.replace('_', " ");
+    let name = |check: &Diagnosis| check.check.code().replace('_', " ");
     let body = html! {
         @if checks.iter().all(|check| check.findings.is_empty() && check.acknowledged.is_empty()) { p.note.good { "All checks pass." } }
         ul.rows.needs {
@@ -24,9 +24,9 @@ pub(super) fn findings(visit: &Visit<'_>, checks: &[Diagnosis]) -> Markup {
                 div {
                     @for finding in check.findings.iter().take(MOST_FINDINGS) { p { (prose(visit, finding)) } }
                     @if check.findings.len() > MOST_FINDINGS { p { "There are more." } }
-                    @if check.can_be_acknowledged() { small { (prose(visit, &check.advice)) } }
+                    @if check.check.can_be_snoozed() { small { (prose(visit, &check.advice)) } }
                 }
-                @if check.can_be_acknowledged() { (acknowledge(check).button(visit)) }
+                @if check.check.can_be_snoozed() { (acknowledge(check).button(visit)) }
                 @else { a.button href=(visit.link("/", &[])) { "Open Today" } }
             } }
             @for check in checks.iter().filter(|check| !check.acknowledged.is_empty()) { li {

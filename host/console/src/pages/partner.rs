@@ -13,6 +13,7 @@ use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::destinations::RETIRED;
 use waybill_operations::owed::last_days::LastDays;
 use waybill_operations::words::sentence;
+use waybill_rules::attention::AttentionKind;
 
 use super::{answers, attention, partner_actions as actions, partner_setup, rows, schedules};
 use crate::layout::Page;
@@ -88,7 +89,7 @@ async fn overview(visit: &Visit<'_>, profile: &DestinationProfile, schedules: &[
     )?;
     let mut needs = attention::of_destination(needs, summary.destination);
     // The note above already shows this concern, with its buttons.
-    needs.concerns.retain(|concern| concern.kind != "needs_attention");
+    needs.concerns.retain(|concern| concern.kind != AttentionKind::NeedsAttention);
     let inbox = attention::card(visit, &needs).await?;
     Ok(html! {
         div.figures {

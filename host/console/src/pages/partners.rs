@@ -14,6 +14,7 @@ use waybill_operations::owed::inbox::{About, Item};
 use waybill_operations::owed::last_days::LastDays;
 use waybill_operations::partners::PartnerSummary;
 use waybill_operations::words::counted;
+use waybill_rules::attention::AttentionKind;
 use waybill_store::hosts::HostRole;
 
 use super::attention;
@@ -152,8 +153,7 @@ async fn bundles_if_refused(visit: &Visit<'_>) -> Result<Vec<PartnerSummary>> {
 /// is such an item.
 fn state(visit: &Visit<'_>, one: &DestinationSummary, items: &[Item<'_>]) -> Markup {
     let is_own = |item: &&Item<'_>| item.about.place().is_some_and(|(_, id)| id == one.destination);
-    let is_its_state =
-        |item: &Item<'_>| matches!(item.about, About::Concern(concern) if concern.kind == "needs_attention");
+    let is_its_state = |item: &Item<'_>| matches!(item.about, About::Concern(concern) if concern.kind == AttentionKind::NeedsAttention);
     let mut own = items.iter().filter(is_own).filter(|item| !is_its_state(item));
     let worst = own.next();
     html! {

@@ -2,16 +2,13 @@
 
 use std::time::Duration;
 
+use waybill_rules::attention::{AttentionKind, Snooze};
 use waybill_store::Pool;
 use waybill_store::owed::findings;
 
 use super::diagnosis::Diagnosis;
 use crate::error::OperationError;
 use crate::message::Message;
-
-/// These checks report what Waybill cannot know or do, so a person can snooze their findings permanently.
-const LASTING: [&str; 6] =
-    ["balance_failed", "no_balance", "deletions_unsent", "jobs_lost", "answer_overdue", "unclear_answer"];
 
 /// Which findings are acknowledged, by whom and for how long.
 #[derive(Debug)]
@@ -31,16 +28,18 @@ pub async fn acknowledge(
     diagnoses: &[Diagnosis],
     request: &Acknowledging<'_>,
 ) -> Result<Vec<String>, OperationError> {
-    let check = request.check;
-    let (years, in_words) = if LASTING.contains(&check) { (100, "100 years") } else { (1, "a year") };
+    let check = AttentionKind::from(request.check.to_owned());
+    let (years, in_words) =
+        if check.treatment().snooze == Snooze::Permanent { (100, "100 years") } else { (1, "a year") };
     if request.time > Duration::from_hours(years * 366 * 24) {
         return Err(OperationError::invalid(format!("this finding can be snoozed for at most {in_words}")));
     }
     let Some(diagnosis) = diagnoses.iter().find(|one| one.check == check) else {
-        let text = format!("there is no check {check:?}; `waybill doctor` names the check above each finding");
+        let text =
+            format!("there is no check {:?}; `waybill doctor` names the check above each finding", request.check);
         return Err(OperationError::not_found("NoSuchCheck", Message::new(text)));
     };
-    if !diagnosis.can_be_acknowledged() {
+    if !check.can_be_snoozed() {
         let text = "Findings about files cannot be snoozed. See `waybill job explain` for what to do about each file.";
         return Err(OperationError::conflict("DismissInstead", Message::new(text)));
     }
@@ -53,6 +52,6 @@ pub async fn acknowledge(
         return Err(OperationError::conflict("NothingFound", Message::new(text)));
     }
     let subjects: Vec<_> = chosen.iter().map(|finding| diagnosis.identity(finding)).collect();
-    findings::acknowledge(pool, check, &subjects, request.time, request.person, request.reason).await?;
+    findings::acknowledge(pool, &check, &subjects, request.time, request.person, request.reason).await?;
     Ok(chosen)
 }

@@ -1,21 +1,13 @@
 //! The doctor's checks for concerns: single files, answers and destinations that wait for a person.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
+use waybill_rules::attention::{AttentionKind, Source};
 use waybill_rules::shown::literal;
 use waybill_store::health::{Concern, DestinationHealth};
 
-use super::diagnosis::{Diagnosis, problem};
-use crate::owed::kinds::{CHECKS_OF_FILES, KINDS};
-
-/// The doctor counts these by destination, and does not list each one.
-const COUNTED: [&str; 2] = ["unknown_outcomes", "needs_attention"];
-
-/// Each check that lists concerns, with its advice.
-fn checks() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let listed = KINDS.into_iter().filter(|kind| !COUNTED.contains(&kind.code));
-    CHECKS_OF_FILES.into_iter().chain(listed.map(|kind| (kind.code, kind.advice)))
-}
+use super::diagnosis::{Diagnosis, check};
+use crate::owed::kinds;
 
 /// The findings of each check keep the order of the concerns, which is the newest first.
 pub(super) fn diagnoses(concerns: &[Concern], destinations: &[DestinationHealth]) -> Vec<Diagnosis> {
@@ -24,19 +16,30 @@ pub(super) fn diagnoses(concerns: &[Concern], destinations: &[DestinationHealth]
     let in_words = |one: &Concern| {
         finding(one, tenants.get(&one.destination).filter(|_| has_several_tenants).map(|name| name.as_str()))
     };
-    let diagnose = |(kind, advice)| {
-        let mut diagnosis = problem(kind, [], advice);
-        for concern in concerns.iter().filter(|one| one.kind == kind) {
-            diagnosis.findings.push(in_words(concern));
-            diagnosis.identities.insert(in_words(concern), concern.identity.clone());
+    let diagnose = |kind: &AttentionKind| {
+        let mut diagnosis = check(kind.clone(), [], kinds::advice(kind));
+        for concern in concerns.iter().filter(|one| one.kind == *kind) {
+            let finding = in_words(concern);
+            diagnosis.identities.insert(finding.clone(), concern.identity.clone());
+            diagnosis.destinations.entry(finding.clone()).or_default().insert(concern.destination);
+            diagnosis.findings.push(finding);
         }
         diagnosis
     };
-    checks().map(diagnose).collect()
+    // A concern gets a check even if its kind is not expected here.
+    let expected = AttentionKind::ALL.iter().filter(|kind| lists_each(kind));
+    let found = concerns.iter().map(|one| &one.kind).filter(|kind| !is_counted(kind));
+    expected.chain(found).collect::<BTreeSet<_>>().into_iter().map(diagnose).collect()
 }
 
-pub(super) fn has_check(check: &str) -> bool {
-    checks().any(|(kind, _)| kind == check)
+/// True if the check has a finding for each problem or concern.
+pub(super) fn lists_each(kind: &AttentionKind) -> bool {
+    kind.treatment().source != Source::Check && !is_counted(kind)
+}
+
+/// The doctor has one finding for each destination with concerns of these kinds, which counts its jobs.
+const fn is_counted(kind: &AttentionKind) -> bool {
+    matches!(kind, AttentionKind::UnknownOutcomes | AttentionKind::NeedsAttention)
 }
 
 /// The `tenant` is named only in an installation that has several.

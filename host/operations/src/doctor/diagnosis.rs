@@ -5,37 +5,18 @@ use std::collections::{BTreeSet, HashMap};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_rules::attention::AttentionKind;
 use waybill_store::Timestamp;
 use waybill_store::owed::findings::{Acknowledgment, RecordedFinding, Snoozed};
 
-use crate::owed::kinds::CHECKS_OF_FILES;
 use crate::owed::snoozes::{Snoozes, bounded};
-
-/// The checks whose findings end in a colon and a figure, which changes while the finding lasts.
-const CHECKS_WITH_A_FIGURE: [&str; 16] = [
-    "refused_recipients",
-    "unknown_outcomes",
-    "needs_attention",
-    "unserved",
-    "oldest_queued",
-    "swept_often",
-    "serial_runs_out",
-    "query_changed",
-    "dead_letters",
-    "retries",
-    "undrained",
-    "unsent_events",
-    "expired_claims",
-    "frequent_reclaims",
-    "clock",
-    "disk",
-];
 
 /// One check, and what it found.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct Diagnosis {
     /// The check's stable name.
-    pub check: String,
+    #[schemars(with = "String")]
+    pub check: AttentionKind,
     /// Empty if all is well, or if all that it found is acknowledged.
     pub findings: Vec<String>,
     #[serde(default)]
@@ -62,13 +43,27 @@ pub struct AcknowledgedFinding {
 }
 
 impl Diagnosis {
-    /// False for checks about owed files and rows. Those must be delivered or given up, and cannot be snoozed.
-    pub fn can_be_acknowledged(&self) -> bool {
-        self.check != "rows_missed" && CHECKS_OF_FILES.iter().all(|(check, _)| *check != self.check)
-    }
-
-    fn has_figure(&self) -> bool {
-        CHECKS_WITH_A_FIGURE.contains(&self.check.as_str())
+    /// True if its findings end in a colon and a figure, which changes while the finding lasts.
+    const fn has_figure(&self) -> bool {
+        matches!(
+            self.check,
+            AttentionKind::RefusedRecipients
+                | AttentionKind::UnknownOutcomes
+                | AttentionKind::NeedsAttention
+                | AttentionKind::Unserved
+                | AttentionKind::OldestQueued
+                | AttentionKind::SweptOften
+                | AttentionKind::SerialRunsOut
+                | AttentionKind::QueryChanged
+                | AttentionKind::DeadLetters
+                | AttentionKind::Retries
+                | AttentionKind::Undrained
+                | AttentionKind::UnsentEvents
+                | AttentionKind::ExpiredClaims
+                | AttentionKind::FrequentReclaims
+                | AttentionKind::Clock
+                | AttentionKind::Disk
+        )
     }
 
     fn without_figure<'a>(&self, finding: &'a str) -> &'a str {
@@ -78,7 +73,7 @@ impl Diagnosis {
     /// What stays the same about a finding while it lasts. It begins with the id of the destination, if there is one.
     pub(super) fn identity(&self, finding: &str) -> String {
         // A finding about a bundle begins with the bundle's name, and may concern any number of destinations.
-        let destinations = self.destinations.get(finding).filter(|_| self.check != "bundles");
+        let destinations = self.destinations.get(finding).filter(|_| self.check != AttentionKind::Bundles);
         let identity = match (self.identities.get(finding), destinations) {
             (Some(identity), _) => identity.clone(),
             (None, Some(destinations)) => {
@@ -96,8 +91,13 @@ impl Diagnosis {
         let of_finding = |finding: &String| {
             let identity = self.identity(finding);
             // Version 0.5.0 worded some findings of these checks without the cause at their end.
-            let lacked_cause =
-                ["answer_needs_person", "small_export", "rows_held", "rows_question"].contains(&self.check.as_str());
+            let lacked_cause = matches!(
+                self.check,
+                AttentionKind::AnswerNeedsPerson
+                    | AttentionKind::SmallExport
+                    | AttentionKind::RowsHeld
+                    | AttentionKind::RowsQuestion
+            );
             let shorter =
                 finding.rmatch_indices(": ").filter(|_| lacked_cause).filter_map(|(end, _)| finding.get(..end));
             let mut wordings = std::iter::once(self.without_figure(finding)).chain(shorter);
@@ -136,33 +136,29 @@ impl Diagnosis {
     }
 }
 
-pub(super) fn problem(check: &str, findings: impl IntoIterator<Item = String>, advice: &str) -> Diagnosis {
+pub(super) fn check(kind: AttentionKind, findings: impl IntoIterator<Item = String>, advice: &str) -> Diagnosis {
     let findings = BTreeSet::from_iter(findings).into_iter().collect();
     Diagnosis {
-        check: check.to_owned(),
+        serious: kind.is_serious(),
+        check: kind,
         findings,
         acknowledged: Vec::new(),
-        serious: true,
         advice: advice.to_owned(),
         destinations: HashMap::new(),
         identities: HashMap::new(),
     }
 }
 
-/// A problem whose findings concern destinations, and therefore reach their tenants.
-pub(super) fn problem_at(check: &str, findings: impl IntoIterator<Item = (Uuid, String)>, advice: &str) -> Diagnosis {
+/// A check whose findings concern destinations, and therefore reach their tenants.
+pub(super) fn check_at(
+    kind: AttentionKind,
+    findings: impl IntoIterator<Item = (Uuid, String)>,
+    advice: &str,
+) -> Diagnosis {
     let mut destinations = HashMap::<_, BTreeSet<_>>::new();
     for (destination, finding) in findings {
         destinations.entry(finding).or_default().insert(destination);
     }
-    let diagnosis = problem(check, destinations.keys().cloned(), advice);
+    let diagnosis = check(kind, destinations.keys().cloned(), advice);
     Diagnosis { destinations, ..diagnosis }
-}
-
-pub(super) fn note_at(check: &str, findings: impl IntoIterator<Item = (Uuid, String)>, advice: &str) -> Diagnosis {
-    Diagnosis { serious: false, ..problem_at(check, findings, advice) }
-}
-
-pub(super) fn note(check: &str, findings: impl IntoIterator<Item = String>, advice: &str) -> Diagnosis {
-    Diagnosis { serious: false, ..problem(check, findings, advice) }
 }

@@ -1,9 +1,10 @@
 //! Findings about the outbox, which carries notifications to workers, webhooks, mail and chat.
 
+use waybill_rules::attention::AttentionKind;
 use waybill_store::health::ChannelHealth;
 use waybill_store::hosts::Host;
 
-use super::diagnosis::{Diagnosis, note, problem};
+use super::diagnosis::{Diagnosis, check};
 use super::{Examination, some, storage};
 
 const UNDRAINED_TOO_LONG_SECONDS: u32 = 300;
@@ -26,25 +27,25 @@ impl Examination {
             (owners.iter().filter(|other| **other == owner).count() > 1).then(|| format!("shares the owner {owner}"))
         };
         vec![
-            problem(
-                "dead_letters",
+            check(
+                AttentionKind::DeadLetters,
                 each(|one| some(one.dead, "dead")),
                 "Waybill has stopped trying to send these notifications. Fix the cause shown by `waybill outbox \
                  list`, then run `waybill outbox replay`.",
             ),
-            note(
-                "retries",
+            check(
+                AttentionKind::Retries,
                 each(|one| some(one.retrying, "retrying")),
                 "These notifications failed and will be retried. `waybill outbox list --retrying` shows why.",
             ),
-            problem(
-                "undrained",
+            check(
+                AttentionKind::Undrained,
                 each(|one| some(one.ready, "ready").filter(|_| one.oldest_ready_seconds > UNDRAINED_TOO_LONG_SECONDS)),
                 "Notifications have been queued for over five minutes. Run a host that has the role upkeep and \
                  this channel in its configuration.",
             ),
-            problem(
-                "unsent_events",
+            check(
+                AttentionKind::UnsentEvents,
                 each(|one| {
                     (one.oldest_unsent_seconds > UNSENT_TOO_LONG_SECONDS)
                         .then(|| format!("{} minutes", one.oldest_unsent_seconds / 60))
@@ -52,35 +53,35 @@ impl Examination {
                 "An event or message has been unsent for over 15 minutes, because its receiver is failing or rate \
                  limiting. See the host's log.",
             ),
-            problem(
-                "refused_recipients",
+            check(
+                AttentionKind::RefusedRecipients,
                 self.health.refused_recipients.iter().map(|one| {
                     format!("{} of the channel {}: {}", one.address, one.channel, one.reply.replace(": ", ", "))
                 }),
                 "The latest mail reached everyone except these recipients. Correct `to` under [[notify]] and \
                  reload the hosts, or have the mailbox fixed. The finding clears when a mail reaches them.",
             ),
-            problem(
-                "expired_claims",
+            check(
+                AttentionKind::ExpiredClaims,
                 each(|one| some(one.expired, "expired")),
                 "The host that was sending these notifications crashed or is stuck, and no other has taken over. \
                  Check the hosts with the role upkeep.",
             ),
-            problem(
-                "frequent_reclaims",
+            check(
+                AttentionKind::FrequentReclaims,
                 each(|one| some(one.reclaimed, "in the last hour").filter(|_| one.reclaimed >= FREQUENT_RECLAIMS))
                     .filter(|_| !storage::explains_reclaims(&self.hosts, self.now)),
                 "Hosts crash or time out while sending notifications. Read their logs, or raise `[dispatcher] \
                  lease_seconds`.",
             ),
-            problem(
-                "duplicate_workers",
+            check(
+                AttentionKind::DuplicateWorkers,
                 self.each_host(collides),
                 "Notifications may be sent twice, or their sender cannot be identified. Turn on `[dispatcher] \
                  claim_leases`, and give each host its own owner name.",
             ),
-            note(
-                "claim_leases",
+            check(
+                AttentionKind::ClaimLeases,
                 self.each_host(|host| host.report.claim_leases_off.then(|| "claim leases are off".to_owned())),
                 "Only one host may have the role upkeep while `[dispatcher] claim_leases` is false.",
             ),

@@ -1,39 +1,51 @@
 //! The doctor's notes about owed rows and their sources.
 
+use std::collections::BTreeMap;
+
+use waybill_rules::attention::AttentionKind;
 use waybill_store::rows::owed::RowNote;
 
-use super::diagnosis::{Diagnosis, note_at};
+use super::diagnosis::{Diagnosis, check_at};
+use crate::owed::kinds;
 
 fn finding(RowNote { check, destination_name, detail, .. }: &RowNote) -> String {
-    match check.as_str() {
-        "rows_to_follow" => format!("{destination_name}: owed rows{}", crate::titles::of_query(detail)),
-        "no_balance" => format!("{destination_name}: its rows are not balanced"),
+    match check {
+        AttentionKind::RowsToFollow => format!("{destination_name}: owed rows{}", crate::titles::of_query(detail)),
+        AttentionKind::NoBalance => format!("{destination_name}: its rows are not balanced"),
         _ => format!("{destination_name}: {detail}"),
     }
 }
 
 pub(super) fn notes(found: &[RowNote]) -> Vec<Diagnosis> {
-    [
-        ("rows_to_follow", "These rows are owed, and go into the next file."),
+    let mut advice = BTreeMap::from([
+        (AttentionKind::RowsToFollow, "These rows are owed, and go into the next file."),
         (
-            "source_in_doubt",
+            AttentionKind::SourceInDoubt,
             "These conditions in the source may cause rows to be missed. Each finding clears when a build no \
              longer detects it.",
         ),
-        ("query_unchecked", "It is not known yet whether these new or changed queries can run. Hosts keep trying."),
         (
-            "deletions_unsent",
+            AttentionKind::QueryUnchecked,
+            "It is not known yet whether these new or changed queries can run. Hosts keep trying.",
+        ),
+        (
+            AttentionKind::DeletionsUnsent,
             "The partner is not notified when a row is deleted or drops out of these queries. If they need to \
              know, keep returning the row with a column that marks it as deleted. Otherwise snooze this note.",
         ),
         (
-            "no_balance",
+            AttentionKind::NoBalance,
             "A row that is committed too late for the query's lookback is missed without warning. Set `balance = \
              \"90d\"` under [destination.rules] to check for such rows daily.",
         ),
-    ]
-    .map(|(check, advice)| {
-        note_at(check, found.iter().filter(|one| one.check == check).map(|one| (one.destination, finding(one))), advice)
-    })
-    .into()
+    ]);
+    // A note gets a check even if its kind is not expected here.
+    for note in found {
+        advice.entry(note.check.clone()).or_insert_with(|| kinds::advice(&note.check));
+    }
+    let diagnose = |(kind, advice): (AttentionKind, _)| {
+        let notes = found.iter().filter(|one| one.check == kind);
+        check_at(kind.clone(), notes.map(|one| (one.destination, finding(one))), advice)
+    };
+    advice.into_iter().map(diagnose).collect()
 }

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use uuid::Uuid;
+use waybill_rules::attention::AttentionKind;
 use waybill_store::calendars::{self, StoredCalendar};
 use waybill_store::scheduled_jobs::{self, OutdatedJob};
 use waybill_store::schedules::ScheduleState;
 use waybill_store::versions::{self, Disagreement};
 use waybill_store::{Pool, StoreError};
 
-use super::diagnosis::{Diagnosis, note, note_at, problem_at};
+use super::diagnosis::{Diagnosis, check, check_at};
 use crate::schedules::{self, Cause};
 
 #[derive(Default)]
@@ -33,60 +34,60 @@ impl SchedulesAndVersions {
     pub fn diagnoses(&self) -> Vec<Diagnosis> {
         let overdue = self.schedules.iter().filter(|state| state.destination_enabled && schedules::is_overdue(state));
         vec![
-            problem_at(
-                "open_periods",
+            check_at(
+                AttentionKind::OpenPeriods,
                 self.open_periods(Cause::NoJob),
                 "No job is recorded for these periods. Create the jobs with `waybill job retry --destination NAME \
                  --schedule NAME`, or use `waybill job give-up --destination NAME --schedule NAME` if the partner \
                  has the rows.",
             ),
-            problem_at(
-                "schedule_overdue",
+            check_at(
+                AttentionKind::ScheduleOverdue,
                 overdue
                     .map(|state| (state.destination, format!("{}: {}", state.destination_name, state.schedule.name))),
                 "No host with the role upkeep has loaded these schedules and their queries. Deploy the bundle to \
                  such a host, or retire the destination if it is no longer used.",
             ),
-            note_at(
-                "removed_schedules",
+            check_at(
+                AttentionKind::RemovedSchedules,
                 self.open_periods(Cause::Removed),
                 "The schedule was removed, so the time since its last run is not exported. Restore the schedule, \
                  or close the period with `waybill job give-up --destination NAME --schedule NAME`.",
             ),
-            problem_at(
-                "schedules_overlap",
+            check_at(
+                AttentionKind::SchedulesOverlap,
                 self.warnings(true),
                 "Each schedule tracks its periods separately, so these may export the same rows. Merge them in \
                  destinations.toml, or set each schedule's `scope` (its query parameters) to select different rows.",
             ),
-            note_at(
-                "schedule_warnings",
+            check_at(
+                AttentionKind::ScheduleWarnings,
                 self.warnings(false),
                 "Correct the schedule in destinations.toml, unless this is intended.",
             ),
-            note(
-                "calendar_ends",
+            check(
+                AttentionKind::CalendarEnds,
                 self.calendars
                     .iter()
                     .filter_map(|one| Some(format!("{}: {}", one.destination_name, one.calendar.warning(one.now)?))),
                 "Ask the partner for their upcoming days off, and add them to the calendar. Running hosts load the \
                  change automatically.",
             ),
-            problem_at(
-                "query_changed",
+            check_at(
+                AttentionKind::QueryChanged,
                 self.outdated_jobs(),
                 "The query changed after these scheduled jobs were created. Restore the previous bundle, or let \
                  them use the new query with `waybill partner resume NAME --new-query` or `waybill job approve`.",
             ),
-            problem_at(
-                "hosts_disagree",
+            check_at(
+                AttentionKind::HostsDisagree,
                 self.disagreements(false),
                 "These hosts deliver with a bundle that differs from the active one, and run only the schedules \
                  that are in both. Give all hosts the same bundle. To roll back to an older partner.toml, add a \
                  comment to it; if it has a `revision`, raise that above the database's.",
             ),
-            note_at(
-                "hosts_keep_secrets_apart",
+            check_at(
+                AttentionKind::HostsKeepSecretsApart,
                 self.disagreements(true),
                 "These hosts read a key, password or address from a different place. Unless that is intended, give \
                  all hosts the same destinations.toml.",

@@ -1,11 +1,12 @@
 //! The checks for writes that have failed: in the database, and in the hosts' journals.
 
 use time::{Duration, OffsetDateTime};
+use waybill_rules::attention::AttentionKind;
 use waybill_store::hosts::Host;
 use waybill_store::owed::findings::RecordedFinding;
 use waybill_store::{Pool, StoreError};
 
-use super::diagnosis::{Diagnosis, problem};
+use super::diagnosis::{Diagnosis, check};
 use crate::owed::snoozes::Snoozes;
 
 pub const DATABASE_DISK_ADVICE: &str = "Enlarge the disk. Do not delete any of PostgreSQL's files. Waiting jobs then continue automatically, and this \
@@ -24,8 +25,8 @@ pub(super) fn diagnoses(hosts: &[Host], now: OffsetDateTime) -> Vec<Diagnosis> {
     });
     vec![
         database_disk(hosts),
-        problem(
-            "journal_gap",
+        check(
+            AttentionKind::JournalGap,
             gaps,
             "The host could not write its journal. If you restored an earlier backup, you would have to ask the partners what they received. Make sure that the data directory is writable and has room, and keep the journal. Once this host has delivered another file, take a new backup of the database. Then run `waybill doctor snooze journal_gap --for 35d --reason 'backed up'`.",
         ),
@@ -34,7 +35,7 @@ pub(super) fn diagnoses(hosts: &[Host], now: OffsetDateTime) -> Vec<Diagnosis> {
 
 fn database_disk(hosts: &[Host]) -> Diagnosis {
     let is_full = hosts.iter().any(|host| host.running && host.report.database_full);
-    problem("database_disk", is_full.then(|| "the database's disk is full".to_owned()), DATABASE_DISK_ADVICE)
+    check(AttentionKind::DatabaseDisk, is_full.then(|| "the database's disk is full".to_owned()), DATABASE_DISK_ADVICE)
 }
 
 /// A full database may have no room to record this finding, so the status takes it from the hosts' reports.

@@ -8,6 +8,7 @@ use std::collections::{BTreeSet, HashMap};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_rules::attention::{AttentionKind, Source};
 use waybill_rules::ids::{JobId, TenantId};
 use waybill_store::health::Concern;
 use waybill_store::hosts::{self, HostRole};
@@ -17,7 +18,7 @@ use waybill_store::{self as store, DestinationState, Pool, StoreError, Timestamp
 
 use super::day::{best_cause, causes_of, needs_cause, owed_rows};
 use super::snoozes::Snoozes;
-use super::{conditions, kinds, open_concerns};
+use super::{conditions, open_concerns};
 use crate::error::OperationError;
 use crate::explain;
 use crate::standing::{self, Standings};
@@ -76,16 +77,16 @@ pub async fn read(
     let is_listed = |concern: &Concern| {
         owed.listed.iter().any(|problem| problem.state == FileState::Unknown && problem.job == concern.job)
     };
-    concerns.retain(|concern| concern.kind != "unknown_outcomes" || !is_listed(concern));
-    concerns.sort_by_key(|concern| kinds::urgency(&concern.kind));
+    concerns.retain(|concern| concern.kind != AttentionKind::UnknownOutcomes || !is_listed(concern));
+    concerns.sort_by(|one, other| one.kind.cmp(&other.kind));
     let mut findings = findings::recorded(pool).await?;
-    // These were read just now.
-    findings.retain(|one| one.check != "hosts" && kinds::find(&one.check).is_none());
+    // The concerns and the hosts were read just now.
+    findings.retain(|one| one.check.treatment().source == Source::Check && one.check != AttentionKind::Hosts);
     findings.extend(crate::doctor::storage::full_disk(pool, &hosts).await?);
     if let Some(tenants) = tenants.filter(|_| !findings.is_empty()) {
         let visible = crate::destinations::states_of_tenants(pool, tenants, destinations).await?;
         let mut tokens = Vec::from_iter(token);
-        if destinations.is_none() && findings.iter().any(|finding| finding.check == "expiry") {
+        if destinations.is_none() && findings.iter().any(|finding| finding.check == AttentionKind::Expiry) {
             tokens.extend(store::tokens::of_tenants(pool, tenants).await?);
         }
         findings = findings.into_iter().filter_map(|finding| for_tenant(finding, &visible, &tokens)).collect();
@@ -131,16 +132,16 @@ pub(crate) async fn concerns_with_snoozed(
 fn for_tenant(finding: RecordedFinding, visible: &[DestinationState], tokens: &[Uuid]) -> Option<RecordedFinding> {
     let own = visible.iter().filter(|one| finding.destinations.contains(&one.id));
     let (destinations, names): (Vec<_>, Vec<_>) = own.map(|one| (one.id, one.name.as_str())).unzip();
-    match finding.check.as_str() {
-        "restore" | "database_disk" => Some(finding),
-        "expiry" if tokens.iter().any(|id| finding.finding.contains(&crate::ids::token_label(*id))) => {
+    match finding.check {
+        AttentionKind::Restore | AttentionKind::DatabaseDisk => Some(finding),
+        AttentionKind::Expiry if tokens.iter().any(|id| finding.finding.contains(&crate::ids::token_label(*id))) => {
             let advice =
                 "Ask an administrator for a new token with the same name. This warning ends once that one is used.";
             Some(RecordedFinding { advice: advice.to_owned(), ..finding })
         }
         _ if destinations.is_empty() => None,
         // Their texts can quote the settings of other tenants.
-        "bundles" | "hosts_disagree" => {
+        AttentionKind::Bundles | AttentionKind::HostsDisagree => {
             let text = format!("{}: the new settings are not active on every host", names.join(", "));
             let advice = "Files may be sent with the earlier settings. Ask an administrator to correct the bundle.";
             Some(RecordedFinding {
@@ -182,8 +183,8 @@ pub(crate) async fn fill_in_causes(pool: &Pool, listed: &mut [Problem]) -> Resul
 /// The problems in the form of concerns. One that has missed its deadline is a concern of that kind too.
 pub fn as_concerns(listed: &[Problem]) -> Vec<Concern> {
     let of_problem = |problem: &Problem| {
-        let concern = |kind: &str| Concern {
-            kind: kind.to_owned(),
+        let concern = |kind| Concern {
+            kind,
             tenant: problem.tenant,
             destination: problem.destination,
             destination_name: problem.destination_name.clone(),
@@ -194,33 +195,13 @@ pub fn as_concerns(listed: &[Problem]) -> Vec<Concern> {
             created_at: problem.created_at,
             identity: format!("{}/{}", problem.destination, problem.id),
         };
-        let kind = check_of(problem.state);
-        kind.into_iter().chain(problem.late.then_some("deadline_missed")).map(concern).collect::<Vec<_>>()
+        // Unknown outcomes are left out, because each of their jobs is a concern already.
+        let kind = AttentionKind::of_delivery(problem.state).filter(|kind| kind.treatment().source == Source::Problem);
+        let kinds: BTreeSet<_> =
+            kind.into_iter().chain(problem.late.then_some(AttentionKind::DeadlineMissed)).collect();
+        kinds.into_iter().map(concern).collect::<Vec<_>>()
     };
     listed.iter().flat_map(of_problem).collect()
-}
-
-/// The doctor's check that lists the files in this state.
-pub(crate) const fn check_of(state: FileState) -> Option<&'static str> {
-    match state {
-        FileState::Contradicted => Some("contradiction"),
-        FileState::RowsRefused => Some("rows_refused"),
-        FileState::RowsOwed => Some("rows_owed"),
-        FileState::Failed | FileState::Rejected | FileState::Replacing => Some("undelivered"),
-        FileState::Missing => Some("missing_file"),
-        // Unknown outcomes are concerns job by job, and an overdue file has missed its deadline.
-        FileState::Unknown
-        | FileState::Overdue
-        | FileState::Sending
-        | FileState::Waiting
-        | FileState::Planned
-        | FileState::RowsToFollow
-        | FileState::RowsSettled
-        | FileState::Delivered
-        | FileState::NothingToSend
-        | FileState::Dismissed
-        | FileState::Canceled => None,
-    }
 }
 
 /// All concerns and problems of these tenants and destinations, at most 50 of each kind.

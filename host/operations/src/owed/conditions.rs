@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use uuid::Uuid;
+use waybill_rules::attention::AttentionKind;
 use waybill_rules::shown::literal;
 use waybill_rules::status::{Balance, DestinationFacts, OwedRows, PlannedRuns, RemovedSchedule, Violation};
 use waybill_store::health::Concern;
@@ -123,48 +124,52 @@ fn in_words(stored: &StoredFacts, violation: Violation) -> Concern {
     let identity = format!("{}/{}", stored.id, subject_id(stored, &violation));
     let rows_of = |query: String| format!("owed rows{}", crate::titles::of_query(&query));
     let (kind, subject, why) = match violation {
-        Violation::DueWhileDisabled => ("disabled_owes", "pending work".to_owned(), None),
+        Violation::DueWhileDisabled => (AttentionKind::DisabledOwes, "pending work".to_owned(), None),
         Violation::ScheduleRemoved { name, first_missed_run } => {
             let why = format!("This schedule was removed, and has missed its run of {}.", at(first_missed_run));
-            ("schedule_stuck", name, Some(why))
+            (AttentionKind::ScheduleStuck, name, Some(why))
         }
-        Violation::RowsPassedOver { query } => {
-            ("rows_without_job", rows_of(query), Some("A scheduled run did not pick up these rows.".to_owned()))
-        }
-        Violation::RowsWithoutJob { query } => ("rows_without_job", rows_of(query), None),
-        Violation::BacklogGrows { query } => ("rows_backlog", rows_of(query), None),
+        Violation::RowsPassedOver { query } => (
+            AttentionKind::RowsWithoutJob,
+            rows_of(query),
+            Some("A scheduled run did not pick up these rows.".to_owned()),
+        ),
+        Violation::RowsWithoutJob { query } => (AttentionKind::RowsWithoutJob, rows_of(query), None),
+        Violation::BacklogGrows { query } => (AttentionKind::RowsBacklog, rows_of(query), None),
         Violation::SkippedAsTooSmall => {
             let why = "An export was skipped as too small over a week ago, and the partner still lacks its data.";
-            ("rows_backlog", "skipped exports".to_owned(), Some(why.to_owned()))
+            (AttentionKind::RowsBacklog, "skipped exports".to_owned(), Some(why.to_owned()))
         }
-        Violation::BalanceIncomplete { why } => ("balance_failed", "the balance".to_owned(), Some(why)),
+        Violation::BalanceIncomplete { why } => (AttentionKind::BalanceFailed, "the balance".to_owned(), Some(why)),
         Violation::RowsChanged(since) => {
             let why = format!(
                 "The balance of {} found sent rows whose amounts have changed, or whose keys were reused for new rows.",
                 at(since)
             );
-            ("balance_failed", "changed rows".to_owned(), Some(why))
+            (AttentionKind::BalanceFailed, "changed rows".to_owned(), Some(why))
         }
         Violation::JobsLost(keys) => {
             let why = format!("A database restore lost these jobs before they sent anything: {}.", newest(&keys));
-            ("jobs_lost", "unsent jobs".to_owned(), Some(why))
+            (AttentionKind::JobsLost, "unsent jobs".to_owned(), Some(why))
         }
         Violation::Unanswered(keys) => {
             let why =
                 format!("The partner's answer is more than a week overdue for these deliveries: {}.", newest(&keys));
-            ("answer_overdue", "earlier files".to_owned(), Some(why))
+            (AttentionKind::AnswerOverdue, "earlier files".to_owned(), Some(why))
         }
         Violation::UnclearAnswers(found) => (
-            "unclear_answer",
+            AttentionKind::UnclearAnswer,
             "earlier files".to_owned(),
             Some(format!("The last checks found that {}.", newest(&found))),
         ),
-        Violation::BalanceOverdue => {
-            ("balance_failed", "the balance".to_owned(), Some("The balance check has not run for two days.".to_owned()))
-        }
+        Violation::BalanceOverdue => (
+            AttentionKind::BalanceFailed,
+            "the balance".to_owned(),
+            Some("The balance check has not run for two days.".to_owned()),
+        ),
     };
     Concern {
-        kind: kind.to_owned(),
+        kind,
         tenant: stored.tenant,
         destination: stored.id,
         destination_name: stored.name.clone(),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use time::OffsetDateTime;
 use uuid::Uuid;
+use waybill_rules::attention::{Announcement, AttentionKind};
 use waybill_rules::status::delivery::{DeliveryStatus, StatusFacts};
 use waybill_rules::zone::Zone;
 use waybill_store::Timestamp;
@@ -13,7 +14,7 @@ use waybill_store::owed::findings::RecordedFinding;
 use waybill_store::owed::problems::Problem;
 
 use super::attention::{Attention, MOST_OF_A_STATE};
-use super::kinds::{self, Kind};
+use super::kinds::{self, Texts};
 use super::states::{Badge, FileState, Tone, reason};
 use crate::titles;
 use crate::words::{at, bounded, sentence, without_commands};
@@ -38,8 +39,8 @@ pub enum About<'a> {
     Hosts,
     File(&'a Problem),
     Concern(&'a Concern),
-    /// All findings of one of the doctor's checks, by its name.
-    Check(&'a str),
+    /// All findings of one of the doctor's checks.
+    Check(&'a AttentionKind),
 }
 
 /// A job has one row, even if it is a problem and a concern.
@@ -51,11 +52,12 @@ pub fn items<'a>(needs: &'a Attention, zone: &Zone, now: OffsetDateTime) -> Vec<
         about: About::Hosts,
     }));
     items.extend(needs.problems.iter().map(|problem| of_problem(problem, zone, now)));
-    let (blocked, others): (Vec<_>, Vec<_>) = needs.concerns.iter().partition(|one| one.kind == "needs_attention");
+    let (blocked, others): (Vec<_>, Vec<_>) =
+        needs.concerns.iter().partition(|one| one.kind == AttentionKind::NeedsAttention);
     items.extend(of_blocked_destinations(&blocked, zone, now));
     for concern in others {
         let own = of_concern(concern, zone, now);
-        let is_approval = matches!(concern.kind.as_str(), "approval" | "small_export");
+        let is_approval = concern.kind.treatment().announcement == Announcement::AsApprovalRequest;
         match items.iter_mut().find(|item| item.about.includes(concern)) {
             // The cause of a file that is still on its way already says what it waits for.
             Some(Item { about: About::File(problem), badge, .. })
@@ -70,7 +72,7 @@ pub fn items<'a>(needs: &'a Attention, zone: &Zone, now: OffsetDateTime) -> Vec<
     }
     let mut checks = BTreeMap::<_, Vec<_>>::new();
     for finding in &needs.findings {
-        checks.entry(&finding.check).or_default().push(finding);
+        checks.entry(finding.check.code()).or_default().push(finding);
     }
     items.extend(checks.values().filter_map(|findings| of_check(findings)));
     items.sort_by_key(|item| (item.badge.tone, item.about.rank()));
@@ -100,7 +102,7 @@ impl About<'_> {
     /// True if the concern belongs in this row. A failing query goes with a failed file, which it keeps from being built again.
     fn includes(self, concern: &Concern) -> bool {
         match self {
-            Self::File(problem) if concern.kind == "query_fails" => {
+            Self::File(problem) if concern.kind == AttentionKind::QueryFails => {
                 problem.state == FileState::Failed
                     && problem.file.is_none()
                     && problem.destination == concern.destination
@@ -126,11 +128,11 @@ impl About<'_> {
     /// The order among rows of one colour. What stops many files comes before a single file.
     fn rank(self) -> Rank {
         match self {
-            Self::Hosts | Self::Check("restore") => Rank::Installation,
-            Self::Concern(concern) if concern.kind == "needs_attention" => Rank::Destination,
+            Self::Hosts | Self::Check(AttentionKind::Restore) => Rank::Installation,
+            Self::Concern(concern) if concern.kind == AttentionKind::NeedsAttention => Rank::Destination,
             Self::File(_) if self.can_wait() => Rank::CanWait,
             Self::File(problem) => Rank::File(StatusFacts::of(problem.state).assess().status, problem.state),
-            Self::Concern(concern) => Rank::Concern(kinds::urgency(&concern.kind)),
+            Self::Concern(concern) => Rank::Concern(concern.kind.clone()),
             Self::Check(_) => Rank::Finding,
         }
     }
@@ -141,7 +143,7 @@ enum Rank {
     Installation,
     Destination,
     File(DeliveryStatus, FileState),
-    Concern(Option<usize>),
+    Concern(AttentionKind),
     Finding,
     CanWait,
 }
@@ -162,10 +164,10 @@ fn of_problem<'a>(problem: &'a Problem, zone: &Zone, now: OffsetDateTime) -> Ite
 }
 
 fn of_concern<'a>(concern: &'a Concern, zone: &Zone, now: OffsetDateTime) -> Item<'a> {
-    let Kind { code: kind, badge: word, meaning, .. } = kinds::find(&concern.kind).unwrap_or_default();
+    let Texts { badge: word, meaning, .. } = kinds::texts(&concern.kind);
     let (destination, subject) = (&concern.destination_name, &concern.subject);
     Item {
-        badge: Badge { word, tone: if kind == "needs_attention" { Tone::Bad } else { Tone::Warn } },
+        badge: Badge { word, tone: if concern.kind == AttentionKind::NeedsAttention { Tone::Bad } else { Tone::Warn } },
         title: if subject == destination {
             destination.clone()
         } else {
@@ -200,7 +202,10 @@ fn of_check<'a>(findings: &[&'a RecordedFinding]) -> Option<Item<'a>> {
     let named: Vec<_> = named.iter().map(|one| one.finding.as_str()).collect();
     let more = if others.is_empty() { String::new() } else { format!(" (and {} more)", others.len()) };
     Some(Item {
-        badge: Badge { word: "Finding", tone: if first.check == "restore" { Tone::Bad } else { Tone::Warn } },
+        badge: Badge {
+            word: "Finding",
+            tone: if first.check == AttentionKind::Restore { Tone::Bad } else { Tone::Warn },
+        },
         title: bounded(&named.join("; "), LONGEST) + &more,
         why: without_commands(&first.advice),
         about: About::Check(&first.check),

@@ -2,6 +2,7 @@
 //! single files.
 
 use uuid::Uuid;
+use waybill_rules::attention::AttentionKind;
 use waybill_rules::rows::RowsWait;
 use waybill_store::health::{self, Concern};
 use waybill_store::rows::change::{self, LedgerChange};
@@ -21,7 +22,9 @@ pub(crate) async fn read(
 ) -> Result<Vec<Concern>, StoreError> {
     let mut all = health::concerns(pool, tenants, destinations, most_of_a_kind).await?;
     for concern in &mut all {
-        if concern.kind == "rows_question" || (concern.kind == "rows_held" && concern.subject == "earlier_files") {
+        if concern.kind == AttentionKind::RowsQuestion
+            || (concern.kind == AttentionKind::RowsHeld && concern.subject == "earlier_files")
+        {
             concern.why = change::read(pool, concern.destination).await?.as_ref().and_then(cause_of_wait);
         }
         if let Some(words) = subject_and_cause(concern) {
@@ -40,26 +43,30 @@ fn cause_of_wait(change: &LedgerChange) -> Option<String> {
 fn subject_and_cause(concern: &Concern) -> Option<(String, Option<String>)> {
     let recorded = concern.why.as_deref();
     let words = |subject: &str, why: Option<&str>| Some((subject.to_owned(), why.map(str::to_owned)));
-    match (concern.kind.as_str(), concern.subject.as_str()) {
-        ("retired_owes", "queued_jobs") => {
+    match (&concern.kind, concern.subject.as_str()) {
+        (AttentionKind::RetiredOwes, "queued_jobs") => {
             words("queued jobs", Some("they wait until they are given up, or the partner is resumed"))
         }
-        ("retired_owes", "owed_rows") => words("owed rows", Some("no further file is planned for these rows")),
-        ("retired_owes", "open_periods") => words("open periods", Some("no jobs were created for these periods")),
-        ("retired_owes", "awaited_answers") => {
+        (AttentionKind::RetiredOwes, "owed_rows") => {
+            words("owed rows", Some("no further file is planned for these rows"))
+        }
+        (AttentionKind::RetiredOwes, "open_periods") => {
+            words("open periods", Some("no jobs were created for these periods"))
+        }
+        (AttentionKind::RetiredOwes, "awaited_answers") => {
             let cause = recorded.unwrap_or("no running host has the bundle");
             words("awaited answers", Some(&format!("a refusal would go unseen, because {cause}")))
         }
-        ("rows_held", "restored") => words("rows sent after the backup", Some(RESTORED)),
-        ("rows_held", "earlier_files") => words("rows that were sent or written off earlier", recorded),
-        ("small_export", key) => match recorded? {
+        (AttentionKind::RowsHeld, "restored") => words("rows sent after the backup", Some(RESTORED)),
+        (AttentionKind::RowsHeld, "earlier_files") => words("rows that were sent or written off earlier", recorded),
+        (AttentionKind::SmallExport, key) => match recorded? {
             "empty" => words(key, Some("the export is empty")),
             _ => words(key, Some("the export is much smaller than expected")),
         },
-        ("rows_question", "ledger") => words("the ledger", recorded),
-        ("rows_missed", query) => words(&format!("missed rows{}", crate::titles::of_query(query)), None),
-        ("query_fails", "next_file") => words("its next file", recorded),
-        ("rows_limited" | "source_behind", "last_build") => words("its last build", recorded),
+        (AttentionKind::RowsQuestion, "ledger") => words("the ledger", recorded),
+        (AttentionKind::RowsMissed, query) => words(&format!("missed rows{}", crate::titles::of_query(query)), None),
+        (AttentionKind::QueryFails, "next_file") => words("its next file", recorded),
+        (AttentionKind::RowsLimited | AttentionKind::SourceBehind, "last_build") => words("its last build", recorded),
         (_, name) if concern.answer.is_some() => {
             let why = match recorded?.split_once(':')? {
                 ("notices", notices) => format!("it has {notices}"),

@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 
+use waybill_rules::attention::AttentionKind;
 use waybill_store::health::Concern;
 use waybill_store::owed::findings::{self, Acknowledgment};
 use waybill_store::{Pool, StoreError};
@@ -14,7 +15,7 @@ const LONGEST_IDENTITY: usize = 1000;
 
 /// The active snoozes, by their checks and identities.
 #[derive(Debug, Default)]
-pub(crate) struct Snoozes(HashMap<String, HashMap<String, Acknowledgment>>);
+pub(crate) struct Snoozes(HashMap<AttentionKind, HashMap<String, Acknowledgment>>);
 
 impl Snoozes {
     pub(crate) async fn read(pool: &Pool) -> Result<Self, StoreError> {
@@ -25,7 +26,7 @@ impl Snoozes {
         Ok(all)
     }
 
-    pub(crate) fn find(&self, check: &str, identity: &str) -> Option<&Acknowledgment> {
+    pub(crate) fn find(&self, check: &AttentionKind, identity: &str) -> Option<&Acknowledgment> {
         self.0.get(check)?.get(bounded(identity))
     }
 

@@ -32,7 +32,7 @@ pub struct Watcher {
     pub pool: Pool,
     /// An incident is announced once no problem has joined it for this long.
     pub quiet: Duration,
-    /// An unknown outcome is announced once it has lasted for this long.
+    /// An unknown outcome, or a retry whose failure was never announced, is announced once it has lasted for this long.
     pub unknown_for: Duration,
 }
 
@@ -60,7 +60,7 @@ impl Watcher {
             findings::store_by_identity(&self.pool, &old_snoozes).await?;
             examination = Examination::read(&self.pool).await?;
         }
-        Ok(findings::record(&self.pool, &examination.findings_to_announce()).await?)
+        Ok(findings::record(&self.pool, &examination.findings_to_announce(&self.pool).await?).await?)
     }
 
     async fn sync_expected_files(&self) -> Result<(), StoreError> {
@@ -98,7 +98,7 @@ impl Watcher {
     /// no person except an approver.
     async fn cause(&self, problem: &Unannounced, job: Option<&Job>) -> Result<String, StoreError> {
         let own = match (job, problem.due_at) {
-            (Some(_), _) if problem.state.0 == FileState::Overdue => None,
+            (Some(_), _) if matches!(problem.state.0, FileState::Overdue | FileState::Replacing) => None,
             (Some(job), _) if problem.state.0 == FileState::RowsRefused => {
                 let standing = Standings::read(&self.pool, &[job.id]).await?.of(job.id);
                 standing.map(|standing| format!("The partner's answer: {}. {NOT_AGAIN}", standing.summary))

@@ -148,9 +148,10 @@ impl WaitReason {
             && !matches!(self, Self::Disabled | Self::OtherBundle | Self::Unprotected { .. } | Self::BrokerAway)
     }
 
-    /// True if it follows from something that needs a person, such as an earlier file with an unknown outcome.
+    /// True if it follows from something that needs attention, such as an earlier file with an unknown outcome.
     pub fn follows_from_a_problem(&self) -> bool {
-        let is_behind_a_file = matches!(self, Self::InSet { .. } | Self::Pieces { .. } | Self::InOrder { .. });
+        let is_behind_a_file =
+            matches!(self, Self::InSet { .. } | Self::Pieces { .. } | Self::InOrder { .. } | Self::NameTaken { .. });
         self.needs_a_person() || (is_behind_a_file && self.ended_by() != EndedBy::Waybill)
     }
 

@@ -75,7 +75,7 @@ async fn diagnose(backend: &Backend, output: Output) -> anyhow::Result<Ended> {
             );
         }
     }
-    if report.checks.iter().any(|check| check.serious && !check.findings.is_empty() && check.can_be_acknowledged()) {
+    if report.checks.iter().any(|check| check.serious && !check.findings.is_empty() && check.check.can_be_snoozed()) {
         text += "To silence a finding temporarily: waybill doctor snooze CHECK --for 7d --reason WHY --as YOU\n\n";
     }
     let good = report.checks.iter().filter(|check| check.findings.is_empty() && check.acknowledged.is_empty()).count();

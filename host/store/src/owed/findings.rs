@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use uuid::Uuid;
+use waybill_rules::attention::AttentionKind;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -18,7 +19,8 @@ use crate::database::timestamp::Timestamp;
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct RecordedFinding {
     /// The name of the doctor's check.
-    pub check: String,
+    #[schemars(with = "String")]
+    pub check: AttentionKind,
     /// Identifies the finding among those of its check, for as long as it lasts.
     pub subject: String,
     pub finding: String,
@@ -55,7 +57,7 @@ pub async fn recorded(pool: &Pool) -> Result<Vec<RecordedFinding>, StoreError> {
 /// A person's snooze of a finding.
 #[derive(Debug, Clone)]
 pub struct Acknowledgment {
-    pub check: String,
+    pub check: AttentionKind,
     pub subject: String,
     pub until: Timestamp,
     pub by: String,
@@ -76,7 +78,7 @@ pub async fn acknowledgments(pool: &Pool) -> Result<Vec<Acknowledgment>, StoreEr
 /// Snoozes findings of a check for `time`. A time of zero ends an earlier snooze.
 pub async fn acknowledge(
     pool: &Pool,
-    check: &str,
+    check: &AttentionKind,
     subjects: &[String],
     time: Duration,
     person: &str,
@@ -89,7 +91,7 @@ pub async fn acknowledge(
          FROM unnest($2::text[]) AS subject
          ON CONFLICT (check_name, subject) DO UPDATE
          SET until = excluded.until, acknowledged_by = $4, reason = $5, acknowledged_at = excluded.acknowledged_at",
-        check,
+        check.code(),
         subjects,
         time.as_secs_f64(),
         person,
@@ -101,7 +103,7 @@ pub async fn acknowledge(
 /// A finding whose snooze is stored under its text, as releases up to 0.5.0 did.
 #[derive(Debug, Serialize)]
 pub struct Snoozed {
-    pub check: String,
+    pub check: AttentionKind,
     pub wording: String,
     pub identity: String,
 }

@@ -114,8 +114,21 @@ pub struct Unannounced {
     pub contradiction: Option<String>,
 }
 
-/// Lists the problems to announce. An unknown outcome is listed only once it has lasted for `unknown_for` or is late,
-/// because most are settled automatically. In recovery mode nothing is listed, because the database may be out of date.
+/// Those of these jobs whose delivery has a problem that needs a person.
+pub async fn jobs_with_problem(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
+    let query = sqlx::query_scalar!(
+        "-- store::jobs_with_problem
+         SELECT job.id FROM export_jobs AS job, main_delivery_key(job) AS key
+         WHERE job.id = ANY ($1)
+           AND (SELECT needs_person FROM open_problems WHERE tenant_id = job.tenant_id AND delivery_key = key)",
+        jobs
+    );
+    run!(pool, "jobs_with_problem", query.fetch_all)
+}
+
+/// Lists the problems to announce. An unknown outcome or a person's retry is listed only once it has lasted for
+/// `unknown_for` or is late, because most end by themselves. A retry is not listed if its problem was announced before.
+/// In recovery mode nothing is listed, because the database may be out of date.
 pub async fn unannounced(pool: &Pool, unknown_for: Duration, most: u16) -> Result<Vec<Unannounced>, StoreError> {
     let query = sqlx::query_as!(
         Unannounced,
@@ -124,8 +137,9 @@ pub async fn unannounced(pool: &Pool, unknown_for: Duration, most: u16) -> Resul
                   (SELECT definition ->> 'time_zone' FROM expected_files WHERE destination_id = problem.destination_id) AS time_zone,
                   latest_contradiction(job_id) AS contradiction
            FROM open_problems AS problem
-           WHERE needs_person AND NOT is_announced AND state <> 'replacing' AND NOT installation_in_recovery_mode()
-             AND (state <> 'unknown' OR is_late OR raised_at <= statement_timestamp() - make_interval(secs => $1))
+           WHERE needs_person AND NOT is_announced AND NOT installation_in_recovery_mode()
+             AND (state <> 'replacing' OR (SELECT why IS NULL FROM problems WHERE id = problem.id))
+             AND (state NOT IN ('unknown', 'replacing') OR is_late OR raised_at <= statement_timestamp() - make_interval(secs => $1))
            ORDER BY opened_at LIMIT $2"#,
         unknown_for.as_secs_f64(),
         i64::from(most)

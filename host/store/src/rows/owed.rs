@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
+use waybill_rules::attention::AttentionKind;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -161,7 +162,7 @@ pub async fn look_up(pool: &Pool, keys: &[Uuid]) -> Result<Vec<LookedUpRow>, Sto
 
 /// A note of the doctor about rows or sources that needs no immediate attention.
 pub struct RowNote {
-    pub check: String,
+    pub check: AttentionKind,
     pub destination: Uuid,
     pub destination_name: String,
     /// The recorded cause, or else what the note is about, such as a query.

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use time::OffsetDateTime;
 use uuid::Uuid;
+use waybill_rules::attention::AttentionKind;
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::rows::KeyedQuery;
 
@@ -237,7 +238,11 @@ pub async fn note_dropped_rows(pool: &Pool, batch: i64, dropped: u32) -> Result<
 }
 
 /// Replaces the notes about a destination's sources. The key of each note is the name of the doctor's check.
-pub async fn note_sources(pool: &Pool, destination: Uuid, notes: &BTreeMap<&str, String>) -> Result<(), StoreError> {
+pub async fn note_sources(
+    pool: &Pool,
+    destination: Uuid,
+    notes: &BTreeMap<AttentionKind, String>,
+) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::note_sources
          SELECT FROM note_sources($1, $2)",

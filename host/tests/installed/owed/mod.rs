@@ -1,5 +1,6 @@
 //! A problem with a delivery stays open until the file is delivered or given up, and people are notified of it.
 
+mod announcements;
 mod expected;
 pub(crate) mod messages;
 mod problems;

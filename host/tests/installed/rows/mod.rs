@@ -43,7 +43,7 @@ pub(super) fn with_payments(acme: SftpPartner, send: &str, rules: &str) -> SftpP
 
 /// Like `payments`, but the query has a watermark and a lookback of one day, as in the guide. `keys` are further settings of
 /// the query. The rows 1 and 2 are three days old.
-async fn with_margin(send: &str, keys: &str, rules: &str) -> anyhow::Result<SftpPartner> {
+pub(super) async fn with_margin(send: &str, keys: &str, rules: &str) -> anyhow::Result<SftpPartner> {
     let acme = with_payments(SftpPartner::with_clock(&[waybill_tests::sftp_partner::KEEPS]).await?, send, rules);
     acme.edit(
         DESTINATIONS,

@@ -3,6 +3,7 @@
 use waybill_operations::owed::states::{FileState, detail, label};
 use waybill_operations::titles;
 use waybill_operations::words::{bounded, counted};
+use waybill_rules::attention::{AttentionKind, Source};
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::zone::Zone;
 use waybill_store::events::Event;
@@ -54,7 +55,7 @@ impl Message {
         let why = cause(incident, event.data.why.as_deref().unwrap_or_default());
         let has_ended = event.kind == "incident.closed";
         let (title, mut paragraphs) = match &incident.check {
-            Some(check) => of_findings(incident, check, console),
+            Some(check) => of_findings(incident, &check.clone().into(), console),
             None => of_files(incident, event, console),
         };
         if has_ended {
@@ -83,13 +84,13 @@ fn cause<'a>(incident: &Incident, why: &'a str) -> &'a str {
     }
 }
 
-fn of_findings(incident: &Incident, check: &str, console: &ConsoleAddress) -> (String, Vec<Paragraph>) {
+fn of_findings(incident: &Incident, kind: &AttentionKind, console: &ConsoleAddress) -> (String, Vec<Paragraph>) {
     let mut paragraphs: Vec<_> = incident.findings.iter().map(|finding| paragraph(finding, None)).collect();
     paragraphs.extend(more(incident, incident.findings.len(), None));
     if let Some(last) = paragraphs.last_mut() {
-        last.link = console.page(if check == "approval" || check.starts_with("answer") { "/" } else { "/system" });
+        last.link = console.page(if kind.treatment().source == Source::Check { "/system" } else { "/" });
     }
-    (waybill_operations::owed::kinds::headline(check), paragraphs)
+    (waybill_operations::owed::kinds::headline(kind), paragraphs)
 }
 
 pub(super) fn partner(file: &IncidentFile) -> String {

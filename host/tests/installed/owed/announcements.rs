@@ -1,0 +1,75 @@
+//! What turns the status red although no delivery is failing reaches mail and chat, once.
+
+use waybill_tests::api_host::{documents, receiver};
+use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{ApiHost, Process, SftpPartner};
+
+use super::messages::mail_server;
+use crate::rows::with_margin;
+
+/// A host with a mail channel and a chat channel.
+struct NotifyingHost {
+    acme: ApiHost,
+    mail: Process,
+    chat: Process,
+}
+
+impl NotifyingHost {
+    async fn of(acme: SftpPartner) -> anyhow::Result<Self> {
+        acme.frequent_checks();
+        // The tests' database runs without fsync, which would turn the status red too.
+        acme.ok("waybill doctor snooze database_settings --for 30d --reason tests");
+        let ((mail, mail_channel), (chat, url)) = (mail_server(&acme).await?, receiver(&acme).await?);
+        acme.ok(&format!("echo {url}/slack >slack"));
+        let channels = format!("{mail_channel}[[notify]]\nname = 'chat'\nkind = 'slack'\nsecret_file = 'slack'\n");
+        Ok(Self { acme: ApiHost::of(acme, &channels).await?, mail, chat })
+    }
+
+    /// Waits until both channels have a message with this text, and returns how many each has.
+    async fn messages(&self, text: &str) -> anyhow::Result<[usize; 2]> {
+        self.mail.logs(text).await?;
+        self.chat.logs(text).await?;
+        Ok([&self.mail, &self.chat]
+            .map(|channel| documents(channel).iter().filter(|message| message.to_string().contains(text)).count()))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_missed_row_is_mailed_and_posted_to_chat_once() -> anyhow::Result<()> {
+    let host = NotifyingHost::of(with_margin("once", "", "balance = '90d'").await?).await?;
+    let acme = &host.acme;
+    acme.delivered("a").await?;
+    acme.ok("psql $DB -c \"INSERT INTO source.payments VALUES (3, 7, now() - interval '10 days')\"");
+    acme.run("waybill partner balance acme").says(4, &["1 row is owed (older than"]);
+    acme.run("waybill status").says(4, &["No run will pick up these rows"]);
+    assert_eq!(host.messages("Rows were missed").await?, [1, 1]);
+
+    acme.run("waybill doctor snooze rows_missed --for 1d --reason later").says(4, &["DismissInstead"]);
+    acme.ok("waybill partner balance acme --write-off --reason paid");
+    assert_eq!(host.messages("Cleared: Rows were missed").await?, [1, 1]);
+    assert_eq!(host.messages("Rows were missed").await?, [2, 2]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_small_export_asks_for_its_approval_once() -> anyhow::Result<()> {
+    let host = NotifyingHost::of(SftpPartner::new(&[KEEPS, "min_rows = 3"]).await?).await?;
+    host.acme.create("few");
+    host.acme.until("waybill status", "Needs approval: acme").await?;
+    assert_eq!(host.messages("Please approve few").await?, [1, 1]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_job_that_still_blocks_the_order_is_announced_once_its_problem_is_closed() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.rule("acme", "in_order = true");
+    let host = NotifyingHost::of(acme).await?;
+    host.acme.unsent("monday").await?;
+    assert_eq!(host.messages("monday for acme was not delivered").await?, [1, 1]);
+
+    host.acme.ok("waybill job dismiss monday --reason mailed");
+    host.acme.run("waybill status").says(4, &["Blocks later jobs"]);
+    assert_eq!(host.messages("A job blocks later jobs").await?, [1, 1]);
+    Ok(())
+}
