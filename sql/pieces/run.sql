@@ -225,7 +225,7 @@ COMMENT ON FUNCTION describe_pieces IS
 GRANT EXECUTE ON FUNCTION describe_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION state_with_pieces(tenant uuid, key text, OUT state text, OUT job uuid)
+CREATE FUNCTION list_facts(tenant uuid, key text) RETURNS jsonb
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
 DECLARE
     run uuid := (
@@ -233,56 +233,55 @@ DECLARE
         FROM deliveries
         WHERE tenant_id = tenant AND delivery_key = key AND last_piece IS NOT NULL
     );
+    delivery jsonb := delivery_facts(tenant, key);
+    job uuid := delivery ->> 'job';
+    -- The other facts are costly to read, and most of them matter only if the delivery itself looks finished.
+    looks_finished boolean := state_of_delivery(delivery) IN ('delivered', 'rows_settled');
+    has_unread_result boolean := false;
+    described jsonb;
     pieces jsonb;
 BEGIN
-    SELECT of_delivery.state, of_delivery.job INTO state, job FROM delivery_state(tenant, key) AS of_delivery;
-    IF state = 'delivered'
-       AND EXISTS (
-           SELECT FROM unread_results
-           WHERE job_id = job
-           UNION ALL
-           SELECT FROM unread_results
-           WHERE run IS NOT NULL AND run_id = run
-       )
-    THEN
-        state := 'contradicted';
+    IF looks_finished THEN
+        has_unread_result := EXISTS (
+            SELECT FROM unread_results
+            WHERE job_id = job
+            UNION ALL
+            SELECT FROM unread_results
+            WHERE run IS NOT NULL AND run_id = run
+        );
     END IF;
-    IF run IS NULL THEN
-        RETURN;
+    IF run IS NOT NULL THEN
+        described := (SELECT describe_pieces(one) FROM export_jobs AS one WHERE id = job);
     END IF;
-    pieces := (SELECT describe_pieces(one) FROM export_jobs AS one WHERE id = job);
-    -- sql/states/codes.sql explains the states. A piece that needs attention gives its state to the run. Otherwise the
-    -- pieces matter only if the run itself looks finished. It is then shown as given up ('dismissed') if a piece is
-    -- unsent, or if a person has given up a piece whose outcome was contradicted.
-    -- 'rows_settled' means that the rows arrived in other files, or were written off or withdrawn. 'rows_to_follow'
-    -- means that rows are still owed, and a later file will include them.
-    state := CASE
-        WHEN pieces -> 'problems' <> '[]' THEN pieces #>> '{problems,0,state}'
-        WHEN state NOT IN ('delivered', 'rows_settled') THEN state
-        WHEN pieces -> 'under_way' <> '0' THEN 'waiting'
-        WHEN pieces_owe_rows(run) THEN 'rows_to_follow'
-        WHEN pieces -> 'unsent' <> '0'
-            OR EXISTS (
-                SELECT FROM export_jobs AS piece
-                WHERE piece_of = run
-                  AND (
-                      SELECT true
-                      FROM problems AS one
-                      WHERE tenant_id = tenant
-                        AND delivery_key = piece.delivery_key
-                        AND closed_as = 'dismissed'
-                        AND one.state = 'contradicted'
-                      LIMIT 1
-                  )
-            ) THEN 'dismissed'
-        ELSE state
-    END;
+    IF described IS NOT NULL THEN
+        pieces := jsonb_build_object(
+            'problem', described #> '{problems,0,state}',
+            'are_under_way', described -> 'under_way' <> '0',
+            'owe_rows', looks_finished AND pieces_owe_rows(run),
+            'has_given_up', looks_finished AND (
+                described -> 'unsent' <> '0'
+                OR EXISTS (
+                    SELECT FROM export_jobs AS piece
+                    WHERE piece_of = run
+                      AND (
+                          SELECT true
+                          FROM problems AS one
+                          WHERE tenant_id = tenant
+                            AND delivery_key = piece.delivery_key
+                            AND closed_as = 'dismissed'
+                            AND one.state = 'contradicted'
+                          LIMIT 1
+                      )
+                )
+            )
+        );
+    END IF;
+    RETURN jsonb_build_object('delivery', delivery, 'has_unread_result', has_unread_result, 'pieces', pieces);
 END $$;
-COMMENT ON FUNCTION state_with_pieces IS
-    'Returns the state that a list shows for a delivery, and the job that it comes from. For a run, the state includes '
-    'that of its pieces, which delivery_state leaves out because each piece has its own problems. A delivered file is '
-    'shown as contradicted if its import at the partner''s API may have failed (unread_results).';
-GRANT EXECUTE ON FUNCTION state_with_pieces TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+COMMENT ON FUNCTION list_facts IS
+    'Returns the facts from which state_in_list derives a state. For a run they include those of its pieces, which '
+    'delivery_facts leaves out because each piece has its own problems.';
+GRANT EXECUTE ON FUNCTION list_facts TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
 CREATE FUNCTION complete_run(of_job uuid) RETURNS boolean

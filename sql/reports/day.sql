@@ -5,6 +5,32 @@
 -- An expected file is one that a destination's settings say must be delivered by a certain time. sql/states/codes.sql
 -- explains the states.
 
+-- This returns a table and has no settings, so that the planner merges it into the caller's statement.
+CREATE FUNCTION implied_state(of_job uuid, tenant uuid, of_key text, job_status text, is_completed_run boolean)
+RETURNS TABLE (state text) LANGUAGE sql STABLE AS $$
+    SELECT CASE
+        WHEN is_completed_run IS NOT NULL
+            OR EXISTS (SELECT FROM public.problems WHERE tenant_id = tenant AND delivery_key = of_key)
+            -- Its import at the partner's API may have failed.
+            OR of_job IN (SELECT job_id FROM public.unread_results)
+            OR of_job IN (SELECT job_id FROM public.row_batches WHERE has_debts AND job_id IS NOT NULL) THEN NULL
+        WHEN job_status = 'Completed' THEN 'delivered'
+        -- Other files of its run or set may be under way, or may have arrived.
+        WHEN (SELECT true FROM public.export_jobs WHERE piece_of = of_job LIMIT 1)
+            OR (SELECT true FROM public.export_jobs WHERE member_of = of_job LIMIT 1) THEN NULL
+        WHEN job_status = 'Queued' THEN 'waiting'
+        -- A build that had begun may have left rows owed, and a file that an approver refused may have been retried.
+        WHEN job_status = 'Canceled'
+            AND (SELECT true FROM public.row_batches WHERE job_id = of_job LIMIT 1) IS NULL
+            AND (SELECT count(*) FROM public.export_jobs WHERE tenant_id = tenant AND delivery_key = of_key) = 1
+            THEN 'canceled'
+    END
+$$;
+COMMENT ON FUNCTION implied_state IS
+    'Returns the state of a delivery if the status of this job implies it, and otherwise null. That is true of most '
+    'deliveries, and spares lists from reading all their facts. The arguments are columns of the job.';
+GRANT EXECUTE ON FUNCTION implied_state TO PUBLIC;
+
 CREATE FUNCTION files_due(tenants uuid[], wanted uuid[], since timestamptz, before timestamptz)
 RETURNS TABLE (
     tenant uuid, destination uuid, due_at timestamptz, state text, key text, job uuid, problem uuid, period bigint
@@ -66,44 +92,19 @@ BEGIN
           AND delivery.deadline < before
           AND one.occurrence IS NULL
     ),
-    -- This is a shortcut. Most deliveries have one job and no problem, so their state follows from that job's status.
-    -- `simple_state` is null for the others, whose state is computed in full below. Those are the deliveries with a
-    -- problem or with pieces, those whose import at the partner's API may have failed (`unread_results`), and those
-    -- that may owe rows: they have a batch with `has_debts`, or were canceled after a build had begun.
     classified AS MATERIALIZED (
-        SELECT original.*,
-               CASE
-                   WHEN NOT EXISTS (
-                       SELECT FROM public.problems
-                       WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key
-                   )
-                   AND original.completed_by_pieces IS NULL
-                   AND original.id NOT IN (SELECT job_id FROM public.unread_results)
-                   AND (
-                       original.status <> 'Queued'
-                       OR (SELECT true FROM public.export_jobs WHERE piece_of = original.id LIMIT 1) IS NULL
-                   )
-                   AND original.id NOT IN (SELECT job_id FROM public.row_batches WHERE has_debts AND job_id IS NOT NULL)
-                   AND (
-                       original.status <> 'Canceled'
-                       OR (SELECT true FROM public.row_batches WHERE job_id = original.id LIMIT 1) IS NULL
-                   )
-                   THEN CASE original.status
-                       WHEN 'Completed' THEN 'delivered'
-                       WHEN 'Queued' THEN 'waiting'
-                       WHEN 'Canceled' THEN 'canceled'
-                   END
-               END AS simple_state
-        FROM original
+        SELECT original.*, implied.state AS simple_state
+        FROM original, public.implied_state(id, tenant_id, delivery_key, status, completed_by_pieces) AS implied
         WHERE wanted IS NULL OR original.destination_id = ANY (wanted)
     )
     SELECT tenant_id, destination_id, due, simple_state, delivery_key, id, NULL::uuid, NULL::bigint
     FROM classified
     WHERE simple_state IS NOT NULL
     UNION ALL
-    SELECT tenant_id, destination_id, due, computed.state, delivery_key, computed.job, NULL, NULL
+    SELECT tenant_id, destination_id, due, public.state_in_list(facts), delivery_key,
+           (facts #>> '{delivery,job}')::uuid, NULL, NULL
     FROM (SELECT * FROM classified WHERE simple_state IS NULL) AS other,
-         public.state_with_pieces(tenant_id, delivery_key) AS computed
+         public.list_facts(tenant_id, delivery_key) AS facts
     UNION ALL
     -- Expected files for which no job was created.
     SELECT missing.tenant_id, missing.destination_id, missing.due_at, coalesce(missing.closed_as, 'missing'),

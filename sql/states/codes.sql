@@ -95,6 +95,25 @@ COMMENT ON FUNCTION state_of_delivery IS
     'Returns the state of a delivery. It is that of its file or set, adjusted for the rows that it owes.';
 GRANT EXECUTE ON FUNCTION state_of_delivery TO PUBLIC;
 
+CREATE FUNCTION state_in_list(facts jsonb) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+DECLARE
+    own text := public.state_of_delivery(facts -> 'delivery');
+BEGIN
+    RETURN CASE
+        WHEN facts #>> '{pieces,problem}' IS NOT NULL THEN facts #>> '{pieces,problem}'
+        WHEN own = 'delivered' AND facts @> '{"has_unread_result": true}' THEN 'contradicted'
+        WHEN own NOT IN ('delivered', 'rows_settled') THEN own
+        WHEN facts @> '{"pieces": {"are_under_way": true}}' THEN 'waiting'
+        WHEN facts @> '{"pieces": {"owe_rows": true}}' THEN 'rows_to_follow'
+        WHEN facts @> '{"pieces": {"has_given_up": true}}' THEN 'dismissed'
+        ELSE own
+    END;
+END $$;
+COMMENT ON FUNCTION state_in_list IS
+    'Returns the state that a list shows for a delivery, which includes that of its pieces. It repeats the rule of '
+    'host/rules/src/status/list_facts.rs, which describes the facts.';
+GRANT EXECUTE ON FUNCTION state_in_list TO PUBLIC;
+
 CREATE FUNCTION state_needs_person(state text) RETURNS boolean LANGUAGE sql IMMUTABLE
 RETURN state IN (
     'contradicted', 'rows_refused', 'rows_owed', 'unknown', 'failed', 'rejected', 'replacing', 'overdue', 'missing'

@@ -7,6 +7,7 @@ use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::pieces::Pieces;
+use waybill_rules::status::list_facts::ListFacts;
 use waybill_store::answers::summaries::Standing;
 use waybill_store::owed::problems::FileState;
 use waybill_store::{self as store, AttemptEvent, JobFilter, Pool, Timestamp};
@@ -382,7 +383,7 @@ impl JobSummary {
         let conditions = around.conditions.as_deref();
         Self {
             destination_name: around.destination_name.clone(),
-            file_state: around.file_state.map(|stored| stored.0),
+            file_state: around.list_facts.as_deref().map(ListFacts::state),
             reason: around.refusal.as_ref().map(|refusal| refusal.sentence("it")).or(self.reason),
             pieces: around.pieces.as_deref().cloned().map(Box::new),
             awaits_approval: conditions.is_some_and(|conditions| explain::awaits_approval(job, conditions)),

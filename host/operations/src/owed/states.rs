@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
-use waybill_rules::job::status::Status;
 pub use waybill_rules::status::delivery::FileState;
 use waybill_rules::status::delivery::{Assessment, DeliveryStatus, StatusFacts};
+use waybill_rules::status::file_facts::FileFacts;
 use waybill_rules::zone::Zone;
 
 use crate::jobs::JobSummary;
@@ -60,25 +60,14 @@ impl Badge {
 
     /// What a job's own state, such as `Completed` or `Failed/NotDelivered`, says without the rest of its delivery.
     pub fn of_status(state: &str) -> Option<Self> {
-        state_of_status(state).map(Self::of)
+        let name = state.split_once('/').map_or(state, |(name, _)| name);
+        Some(Self::of(FileFacts::of_status(name.parse().ok()?).state()))
     }
 }
 
-fn state_of_status(state: &str) -> Option<FileState> {
-    let name = state.split_once('/').map_or(state, |(name, _)| name);
-    Some(match name.parse::<Status>().ok()? {
-        Status::Queued => FileState::Waiting,
-        Status::Running | Status::Delivering => FileState::Sending,
-        Status::Completed => FileState::Delivered,
-        Status::OutcomeUnknown => FileState::Unknown,
-        Status::Failed => FileState::Failed,
-        Status::Rejected => FileState::Rejected,
-        Status::Canceled | Status::Stopped => FileState::Canceled,
-    })
-}
-
 fn facts_of(job: &JobSummary) -> StatusFacts {
-    let state = job.file_state.or_else(|| state_of_status(&job.status)).unwrap_or(FileState::Waiting);
+    let by_status = || Some(FileFacts::of_status(job.status.parse().ok()?).state());
+    let state = job.file_state.or_else(by_status).unwrap_or(FileState::Waiting);
     let is_replaced = job.file_state.is_none() && matches!(state, FileState::Failed | FileState::Rejected);
     StatusFacts { state, awaits_approval: job.awaits_approval, is_replaced }
 }

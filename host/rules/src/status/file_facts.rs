@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::delivery::FileState;
+use crate::job::status::Status;
 
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
@@ -100,6 +101,25 @@ pub enum RowFacts {
 }
 
 impl FileFacts {
+    /// The facts of a delivery about which nothing is known but the status of its only job.
+    pub fn of_status(status: Status) -> Self {
+        let unsent = |ending| {
+            let is_owed = ending != Ending::Canceled;
+            Progress::Unsent(Unsent { ending, is_run: false, is_owed, set_has_begun: false, is_superseded: false })
+        };
+        let progress = match status {
+            Status::Queued | Status::Running | Status::Delivering => {
+                Progress::UnderWay { is_queued: status == Status::Queued, is_manual_retry: false }
+            }
+            Status::Completed => Progress::Delivered,
+            Status::OutcomeUnknown => Progress::Unknown,
+            Status::Failed => unsent(Ending::Failed),
+            Status::Rejected => unsent(Ending::Rejected),
+            Status::Canceled | Status::Stopped => unsent(Ending::Canceled),
+        };
+        Self { progress, ..Self::default() }
+    }
+
     /// The state of the delivery, with the rows that it owes.
     pub fn state(&self) -> FileState {
         use FileState::{Canceled, Contradicted, Delivered, Dismissed, Failed, NothingToSend, Rejected};

@@ -5,6 +5,7 @@
 
 pub mod delivery;
 pub mod file_facts;
+pub mod list_facts;
 pub mod state;
 #[cfg(test)]
 mod tests;

@@ -5,12 +5,12 @@ use uuid::Uuid;
 use waybill_rules::pieces::Pieces;
 use waybill_rules::policy::{ClaimObstacles, Conditions};
 use waybill_rules::refusal::ApproverRefusal;
+use waybill_rules::status::list_facts::ListFacts;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::database::timestamp::Timestamp;
-use crate::owed::problems::StoredState as FileState;
 
 /// A job's destination, and what else can make the job wait.
 #[derive(Debug)]
@@ -20,9 +20,9 @@ pub struct Circumstances {
     /// This and `obstacles` are read only for a queued job.
     pub conditions: Option<Json<Conditions>>,
     pub obstacles: Option<Json<ClaimObstacles>>,
-    /// The state of its delivery, if this job represents the delivery and the job's own status does not already show
-    /// that state.
-    pub file_state: Option<FileState>,
+    /// The facts of its delivery, if this job represents the delivery and the job's own status does not already show
+    /// its state.
+    pub list_facts: Option<Json<ListFacts>>,
     /// Present if an approver has refused this job's file.
     pub refusal: Option<Json<ApproverRefusal>>,
     pub rows: Option<i64>,
@@ -39,14 +39,12 @@ pub async fn circumstances_of(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Circumst
            SELECT job.id AS job, destination.name AS destination_name,
                   CASE WHEN job.status = 'Queued' THEN job_conditions(job) END AS "conditions: Json<Conditions>",
                   CASE WHEN job.status = 'Queued' THEN claim_obstacles(job) END AS "obstacles: Json<ClaimObstacles>",
-                  -- As in files_due, the test spares most jobs the whole rule.
-                  CASE WHEN job.status NOT IN ('Completed', 'Queued') OR own.is_run
-                            OR (SELECT true FROM problems WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key LIMIT 1)
-                            OR (SELECT true FROM row_batches WHERE job_id = job.id AND has_debts LIMIT 1)
-                            OR (SELECT true FROM unread_results WHERE job_id = job.id LIMIT 1)
-                       THEN (SELECT now.state FROM state_with_pieces(job.tenant_id, job.delivery_key) AS now
-                             WHERE now.job = job.id OR now.job IN (SELECT id FROM export_jobs WHERE member_of = job.id))
-                  END AS "file_state?: FileState",
+                  -- A canceled job and a run have a `file_state` even where their status implies it.
+                  CASE WHEN job.status = 'Canceled' OR own.is_run OR implied.state IS NULL
+                       THEN (SELECT facts FROM list_facts(job.tenant_id, job.delivery_key) AS facts,
+                                               CAST(facts #>> '{delivery,job}' AS uuid) AS subject
+                             WHERE subject = job.id OR subject IN (SELECT id FROM export_jobs WHERE member_of = job.id))
+                  END AS "list_facts: Json<ListFacts>",
                   CASE WHEN job.status = 'Canceled' THEN describe_refusal(job) END AS "refusal: Json<ApproverRefusal>",
                   job.row_count AS "rows?",
                   CASE WHEN own.is_run THEN describe_pieces(job) END AS "pieces: Json<Pieces>",
@@ -54,6 +52,7 @@ pub async fn circumstances_of(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Circumst
            FROM export_jobs AS job JOIN destinations AS destination ON destination.id = job.destination_id
            CROSS JOIN LATERAL (SELECT last_piece IS NOT NULL AS is_run FROM deliveries
                                WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key OFFSET 0) AS own
+           CROSS JOIN implied_state(job.id, job.tenant_id, job.delivery_key, job.status, job.completed_by_pieces) AS implied
            WHERE job.id = ANY ($1)"#,
         jobs
     );
