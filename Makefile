@@ -64,7 +64,7 @@ upgrade-check: program ## Builds the latest release, migrates under its running 
 	@tests/released/build.sh $(PROFILE)
 	@TEST_PROFILE=$(PROFILE) tests/long.sh --run-ignored only database::released_host:: database::released_plugins::
 
-check: ## Checks formatting, lints and unit tests of the crates that you changed, or of CRATES="store rules".
+check: ## Checks formatting, lints and unit tests of the crates in host/ with uncommitted changes, or of CRATES="store rules".
 	@tests/check.sh $(CRATES)
 
 package: ## A Debian package, in target/package. PROGRAM=PATH packs a program that is already built.

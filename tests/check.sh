@@ -8,11 +8,11 @@ cd "$(dirname "$0")/.."
 
 if [ $# -eq 0 ]; then
     mapfile -t changed < <({ git diff --name-only HEAD; git ls-files --others --exclude-standard; } |
-        sed -nE 's,^migrations/.*,store,p; s,^sql/.*,definitions,p; /^host\/tests\//d; s,^host/([a-z]+)/.*,\1,p' | sort -u)
+        sed -nE 's,^migrations/.*,store,p; s,^sql/.*,definitions,p; /^host\/(tests|docs)\//d; s,^host/([a-z]+)/.*,\1,p' | sort -u)
     set -- "${changed[@]}"
 fi
 if [ $# -eq 0 ]; then
-    echo "check: no crate in host/ has changed; name one: make check CRATES=store" >&2
+    echo "check: no crate in host/ has uncommitted changes; name one, as in: make check CRATES=store. For plugins, run: make lint" >&2
     exit 0
 fi
 packages=()

@@ -28,7 +28,7 @@ BEGIN
         EXIT WHEN NOT has_dropped;
     END LOOP;
     IF obstacles <> '{}' THEN
-        RAISE 'your own objects depend on functions or views that this version replaces; drop them, and create them again after the migration'
+        RAISE 'this version changes or removes functions or views that your own objects use, so drop those objects'
         USING DETAIL = array_to_string(obstacles, E'\n');
     END IF;
 END $$;

@@ -39,7 +39,15 @@ DECLARE
     old_identity text;
     grantee text;
 BEGIN
-    IF cardinality(earlier) > 0 AND (SELECT object <> ALL (objects) FROM applied_definitions) THEN
+    IF cardinality(earlier) > 0 AND (SELECT object <> ALL (objects) FROM applied_definitions)
+       -- The source names a function without its arguments, so no other role's function may share the name.
+       OR EXISTS (
+           SELECT FROM pg_proc
+           WHERE proname = substring(object FROM '^FUNCTION (.*)')::name
+             AND pronamespace = 'public'::regnamespace
+             AND pg_get_userbyid(proowner) <> current_user
+       )
+    THEN
         RAISE 'Waybill needs the name of %, which it did not create; rename that', object;
     END IF;
     INSERT INTO definitions_in_source VALUES (object);

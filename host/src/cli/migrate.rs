@@ -14,6 +14,7 @@ use crate::cli::output::Ended;
 /// Creates missing roles and applies missing migrations. Safe to run again.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  waybill migrate --admin-url postgres://postgres@localhost/waybill\n\n\
+It also applies Waybill's functions, views and triggers, and restores any that were changed by hand. \
 The administrator must be a superuser, or own the database and have CREATEROLE. Each of Waybill's database roles \
 logs in separately: use --passwords, or peer or certificate authentication.")]
 pub(super) struct Migrate {

@@ -15,7 +15,8 @@ const CATALOG_DIGEST: &str = "
     SELECT encode(sha256(convert_to(coalesce(string_agg(text, '' ORDER BY text), ''), 'UTF8')), 'hex')
     FROM applied_definitions, LATERAL (
         SELECT concat(pg_get_functiondef(oid), proacl) FROM pg_proc
-        WHERE pronamespace = 'public'::regnamespace AND prokind = 'f' AND 'FUNCTION ' || proname = ANY (objects)
+        WHERE pronamespace = 'public'::regnamespace AND pg_get_userbyid(proowner) = current_user
+          AND prokind = 'f' AND 'FUNCTION ' || proname = ANY (objects)
         UNION ALL
         SELECT concat(relname, pg_get_viewdef(oid), reloptions, relacl) FROM pg_class
         WHERE relnamespace = 'public'::regnamespace AND 'VIEW ' || relname = ANY (objects)

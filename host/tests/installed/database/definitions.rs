@@ -87,6 +87,15 @@ async fn an_upgrade_keeps_the_administrators_objects_and_grants() -> anyhow::Res
 }
 
 #[tokio::test]
+async fn an_upgrade_names_the_administrators_function_that_shares_a_name_with_ours() -> anyhow::Result<()> {
+    let database = Database::empty("UTF8").await?;
+    let installation = released(&database, "0.6.0")?;
+    installation.ok("psql $DB -c 'CREATE FUNCTION is_owed(integer) RETURNS boolean RETURN true'");
+    installation.run(MIGRATE).says(1, &["needs the name of FUNCTION is_owed", "rename"]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn an_upgrade_names_the_administrators_view_that_stops_it_and_continues_once_that_is_gone() -> anyhow::Result<()>
 {
     for (view, query, message) in [
