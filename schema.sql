@@ -259,6 +259,8 @@ CREATE TABLE answer_parts (
     -- Since this time, the part's refusals count for its job as payments that a bank has returned. It is null for any
     -- other part.
     returned_at timestamp with time zone,
+    -- When a person matched the part to its job. It is null after a second reading, and for matches from before 0.7.0.
+    decided_at timestamp with time zone,
     CONSTRAINT ck_answer_parts_tied CHECK ((((job_id IS NULL) = (tied_by IS NULL)) AND ((job_id IS NULL) = (why_untied IS NOT NULL)))),
     CONSTRAINT ck_answer_parts_why CHECK ((why_untied = ANY (ARRAY['fits_none'::text, 'fits_several'::text, 'names_nothing'::text, 'repeated'::text, 'other_rows'::text, 'after_loss'::text, 'other_amount'::text, 'unproven_return'::text, 'unclear'::text, 'skipped'::text, 'mentioned'::text])))
 );

@@ -141,7 +141,12 @@ BEGIN
                  SELECT bool_and(earlier.job_id <> job.id)
                  FROM public.findings_about(reported.row_digest) AS before
                  JOIN public.answer_parts AS earlier ON earlier.id = before.part_id
-                 WHERE before.result = 'refused' AND earlier.answer_id <> answer.id
+                 WHERE before.result = 'refused'
+                   AND earlier.answer_id <> answer.id
+                   AND NOT (
+                       answer.rules ? 'reads_returns'
+                       AND public.was_paid_by_later_file(earlier.job_id, reported.row_digest) IS TRUE
+                   )
              )
        )
     THEN
@@ -316,14 +321,18 @@ BEGIN
     WHERE id = of_answer AND (needs_person OR refused.keys IS NOT NULL);
     PERFORM public.resolve_rows(of_answer);
     PERFORM public.note_returns(answers) FROM public.answers WHERE id = of_answer AND rules ? 'reads_returns';
-    -- The new verdict may cancel the decision to send a refused row again, and no build may take the row meanwhile. So
-    -- lock the ledgers. Marking rows to be sent again also takes this lock first.
+    -- The new verdict may cancel the decision to send a row again, and no build may take the row meanwhile. So lock the
+    -- ledgers. Marking rows to be sent again also takes this lock first.
     PERFORM FROM public.row_records
     WHERE destination_id = (SELECT destination_id FROM public.answers WHERE id = of_answer)
       AND EXISTS (
           SELECT FROM public.answer_parts AS part
-          JOIN public.job_answers USING (job_id)
-          WHERE part.answer_id = of_answer AND refused_rows > 0
+          JOIN public.export_jobs AS job ON job.id = part.job_id
+          WHERE part.answer_id = of_answer
+            AND (
+                (SELECT refused_rows > 0 FROM public.job_answers WHERE job_id = job.id)
+                OR EXISTS (SELECT FROM public.rows_marked_to_send_again(job))
+            )
       )
     ORDER BY id
     FOR NO KEY UPDATE;
@@ -372,9 +381,16 @@ BEGIN
           OR (answer.rules ? 'reads_returns' AND names_only_other_rows(job, unmatched[1], answer.rules ->> 'query'))
     THEN
         RETURN 'NotInFile';
+    ELSIF answer.rules ? 'reads_returns' AND (
+        SELECT bool_and(was_paid_by_later_file(to_job, row_digest))
+        FROM answer_rows
+        WHERE part_id = unmatched[1] AND result = 'refused'
+    ) THEN
+        RETURN 'PaidByLaterFile';
     END IF;
     UPDATE answer_parts
-    SET job_id = to_job, tied_by = 'person', why_untied = NULL, decided_by = person, decided_because = reason
+    SET job_id = to_job, tied_by = 'person', why_untied = NULL, decided_by = person, decided_because = reason,
+        decided_at = clock_timestamp()
     WHERE id = unmatched[1];
     PERFORM refresh_answer_status(of_answer);
     RETURN 'Tied';
@@ -383,7 +399,8 @@ COMMENT ON FUNCTION match_answer_by_hand IS
     'Records a person''s decision that an unmatched part is about a job, which cannot be undone. If `part_number` is '
     'null, the answer must have exactly one unmatched part. Returns Tied on success, or else the obstacle. '
     'NotSentBefore: the job''s file cannot have reached the partner before the answer was seen. NotInFile: the part '
-    'holds unclear, skipped or merely mentioned records, or returns of rows that the file did not have.';
+    'holds unclear, skipped or merely mentioned records, or returns of rows that the file did not have. '
+    'PaidByLaterFile: it returns rows that the partner refused in this file, and accepted in a later one.';
 GRANT EXECUTE ON FUNCTION match_answer_by_hand TO waybill_api;
 
 CREATE FUNCTION dismiss_answer(tenant uuid, of_answer uuid, person text, reason text) RETURNS text

@@ -149,6 +149,10 @@ BEGIN
            CASE
                -- No answer is expected to a refused file, or from a reader that was added after the file was sent.
                WHEN verdict.result = 'refused' OR sent.at < reader.added_at THEN false
+               -- Nor to a file that the partner has lost. The first test spares most files the second.
+               WHEN (verdict.result IS DISTINCT FROM 'accepted' OR NOT reader.is_alone)
+                   AND NOT (reader.is_silent AND coalesce(verdict.pending_rows, 0) = 0)
+                   AND (SELECT is_given_up_as_lost(one) FROM export_jobs AS one WHERE id = sent.id) THEN false
                -- A reader that accepts by silence expects an answer only for rows that were reported as pending.
                WHEN reader.is_silent THEN reader.must_decide AND (verdict.pending_rows > 0) IS TRUE
                WHEN reader.must_decide AND (verdict.result <> 'received' AND verdict.pending_rows = 0) IS NOT TRUE

@@ -224,9 +224,11 @@ BEGIN
         END IF;
         -- Do not send a row again if only the first reading refused it, and no other answer refuses it or the whole
         -- file.
-        PERFORM cancel_sending_again(changed.job, array_agg(key), array_agg(clock_timestamp()))
-        FROM unnest(changed.retracted) AS key
-        WHERE NOT is_refused_in(counting_parts, key)
+        PERFORM cancel_sending_again(changed.job, array_agg(retracted))
+        FROM unnest(changed.retracted) AS retracted
+        WHERE NOT is_refused_in(counting_parts, retracted)
+          -- If another file has the row already, the difference says so (`was_taken_again`), and a person decides.
+          AND NOT EXISTS (SELECT FROM active_entries_of_row(retracted))
           AND (
               SELECT bool_or(file_result = 'refused') OR max(counted_refused) = (changed.job).row_count
               FROM answer_parts

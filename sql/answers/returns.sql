@@ -3,6 +3,29 @@
 --
 -- A row is identified by the digest of its key or label. A label is valid only in one file.
 
+CREATE FUNCTION was_paid_by_later_file(of_job uuid, key_digest uuid) RETURNS boolean
+LANGUAGE plpgsql STABLE STRICT SET enable_seqscan = off AS $$
+DECLARE
+    own_batch bigint := (
+        SELECT max(batch_id) FROM export_jobs AS job, rows_in_file_of(job) WHERE job.id = of_job
+    );
+BEGIN
+    RETURN EXISTS (SELECT FROM verdict_of_row(of_job, key_digest) WHERE result = 'refused' AND NOT is_disputed)
+       AND NOT is_refused_in(ARRAY(SELECT parts_with_returns(of_job)), key_digest)
+       AND EXISTS (
+           SELECT FROM entries_of_row(key_digest) AS entry,
+                  LATERAL (SELECT batch FROM row_batches AS batch WHERE id = entry.batch_id OFFSET 0) AS later,
+                  jobs_with_batch(later.batch) AS other
+           WHERE entry.batch_id + 0 > own_batch
+             AND entry.position <@ other.positions
+             AND row_accepted_at((other.job).id, key_digest) IS NOT NULL
+       );
+END $$;
+COMMENT ON FUNCTION was_paid_by_later_file IS
+    'True if the partner''s refusal of a row in this job''s file stands, and they have accepted the row in a later '
+    'file. A return of the row is then not about this job. False if the row was returned from this job, because a '
+    'second return may repeat the first.';
+
 CREATE FUNCTION payments_named(of_answer uuid, row_digests uuid[], extra_key_digests uuid[], file_identifiers text[])
 RETURNS TABLE (
     number bigint, job uuid, is_exact boolean, is_quoted boolean, was_refused boolean, amount text, currency text
@@ -56,6 +79,8 @@ BEGIN
     LEFT JOIN LATERAL (
         SELECT * FROM row_amounts WHERE batch_id = occurrence.batch_id AND position = occurrence.position LIMIT 1
     ) AS sent ON true
+    WHERE was_paid_by_later_file(candidate.id, occurrence.key) IS NOT TRUE
+       OR EXISTS (SELECT FROM quotes WHERE job_id = candidate.id AND quote = occurrence.quote OFFSET 0)
     GROUP BY 1, 2, 3
     ORDER BY 1, 2 DESC;
 END $$;
@@ -65,7 +90,8 @@ COMMENT ON FUNCTION payments_named IS
     'label that names its row, the digest of a row key that it gives beside a label, and the file identifier that it '
     'quotes. `number` is the record''s index, from 0. `is_exact`: the payment was found by `row_digests`, not by '
     '`extra_key_digests`. `is_quoted`: the record also names the payment''s file. `was_refused`: an earlier answer has '
-    'refused or returned it. Rows of one file that share a label are one payment.';
+    'refused or returned it. Rows of one file that share a label are one payment. A file that never paid the row is '
+    'left out unless the record quotes it.';
 GRANT EXECUTE ON FUNCTION payments_named TO waybill_worker;
 
 CREATE FUNCTION note_returns(answer answers) RETURNS void LANGUAGE plpgsql AS $$

@@ -194,23 +194,17 @@ DECLARE
     updated job_answers := jsonb_populate_record(earlier, verdict);
 BEGIN
     DELETE FROM pending_verdicts WHERE job_id = of_job;
-    -- An unchanged verdict needs no write, unless the job has lost all its answers and the verdict must be deleted.
-    IF NOT FOUND OR (change = 'none' AND EXISTS (SELECT FROM parts_of_job(of_job))) THEN
+    IF NOT FOUND THEN
         RETURN;
-    ELSIF updated.disputed_rows > earlier.disputed_rows THEN
-        -- The partner has accepted rows that it had refused, so they must not be sent again. Only decisions from before
-        -- the acceptance are canceled, because a person who decided later knew of it.
-        PERFORM cancel_sending_again(
-            job, array_agg(row_digest),
-            array_agg((
-                SELECT max((SELECT read_at FROM answers WHERE id = part.answer_id))
-                FROM findings_about(one.row_digest) AS reported
-                JOIN answer_parts AS part ON part.id = reported.part_id
-                WHERE reported.result = 'accepted' AND part.job_id = of_job
-            ))
-        )
-        FROM row_verdicts(of_job) AS one
-        WHERE is_disputed;
+    END IF;
+    -- A second acceptance may change nothing in the verdict, and still come after a decision.
+    PERFORM heed_late_acceptance(
+        job, updated,
+        change = 'raised' AND updated.result = 'partly_accepted' AND (updated.is_disputed OR updated.disputed_rows > 0)
+    );
+    -- An unchanged verdict needs no write, unless the job has lost all its answers and the verdict must be deleted.
+    IF change = 'none' AND EXISTS (SELECT FROM parts_of_job(of_job)) THEN
+        RETURN;
     END IF;
     DELETE FROM job_answers WHERE job_id = of_job;
     SELECT of_job, job.row_count, answer_id, listed_at

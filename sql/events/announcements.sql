@@ -79,4 +79,5 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 COMMENT ON FUNCTION latest_contradiction IS
     'Returns the message of the latest event that contradicted a job''s outcome, or null if there is none.';
-GRANT EXECUTE ON FUNCTION latest_contradiction TO waybill_api, waybill_corrector, waybill_reader, waybill_recovery;
+GRANT EXECUTE ON FUNCTION latest_contradiction TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;

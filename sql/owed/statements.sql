@@ -120,7 +120,7 @@ BEGIN
     SELECT one,
            CASE
                WHEN one.status <> 'Completed' THEN 'unknown'
-               WHEN one.resends IS NULL THEN 'delivered'
+               WHEN one.resends IS NULL AND NOT is_given_up_as_lost(one) THEN 'delivered'
                ELSE 'resent'
            END,
            of_delivery.senders > 1
@@ -148,8 +148,9 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION files_sent_between IS
     'Returns the files that were sent to a destination in this span of time, and have arrived or may have. `arrival` '
-    'is delivered, resent or unknown. `may_be_twice` means that more than one job of the delivery key may have reached '
-    'the partner.';
+    'is delivered, resent or unknown. A lost file whose rows are sent again is the one that counts as resent, because '
+    'the later file may also have new rows. `may_be_twice` means that more than one job of the delivery key may have '
+    'reached the partner.';
 
 CREATE FUNCTION line_of_run(of_run uuid, pieces bigint) RETURNS jsonb LANGUAGE plpgsql STABLE STRICT AS $$
 BEGIN

@@ -306,6 +306,33 @@ COMMENT ON FUNCTION list_owed_rows IS
     'whose keys are not stored are grouped by batch and reason, and `rows` is their number.';
 GRANT EXECUTE ON FUNCTION list_owed_rows TO waybill_api;
 
+CREATE FUNCTION count_undecided_refusals(destination uuid) RETURNS bigint
+LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+BEGIN
+    -- A file with such rows always has an open problem, which the files of a set share.
+    RETURN (
+        SELECT count(DISTINCT entry.key)
+        FROM problems AS problem,
+             LATERAL (
+                 SELECT original_job_id FROM deliveries
+                 WHERE tenant_id = problem.tenant_id AND delivery_key = problem.delivery_key OFFSET 0
+             ) AS delivery,
+             LATERAL (
+                 SELECT (job).id, partner_has_refused(job) AS is_refused_whole
+                 FROM jobs_of_set(delivery.original_job_id)
+                 WHERE (job).status = 'Completed' AND NOT refusals_are_written_off((job).id)
+                 OFFSET 0
+             ) AS file,
+             refused_entries(file.id, file.is_refused_whole) AS entry
+        WHERE problem.tenant_id = (SELECT tenant_id FROM destinations WHERE id = destination)
+          AND problem.closed_at IS NULL
+          AND problem.destination_id = destination
+    );
+END $$;
+COMMENT ON FUNCTION count_undecided_refusals IS
+    'Counts the rows that a destination''s partner has refused, singly or with their whole file, and that nobody has '
+    'retried or written off.';
+
 CREATE FUNCTION describe_ledger_of(destination uuid) RETURNS jsonb
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT jsonb_build_object(
@@ -313,6 +340,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
             SELECT coalesce(jsonb_object_agg(why, count), '{}')
             FROM (SELECT why, count(*) FROM owed_rows_at(destination) GROUP BY why) AS counted
         ),
+        'refused', count_undecided_refusals(destination),
         'delivered_until', (
             SELECT coalesce(jsonb_object_agg(query, delivered_until(ledger.id, scope_digest)), '{}')
             FROM row_records AS ledger,
@@ -330,8 +358,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     )
 $$;
 COMMENT ON FUNCTION describe_ledger_of IS
-    'Returns the number of rows that a destination owes for each reason (`owed`), the next :delivered_until of each '
-    'query for its latest scope, and the time, figures and summary of the last balance.';
+    'Returns the number of rows that a destination owes for each reason (`owed` and `refused`), the next '
+    ':delivered_until of each query for its latest scope, and the time, figures and summary of the last balance.';
 GRANT EXECUTE ON FUNCTION describe_ledger_of TO waybill_api, waybill_reader, waybill_worker;
 
 CREATE FUNCTION look_up_rows(keys uuid[]) RETURNS jsonb

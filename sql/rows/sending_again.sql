@@ -143,32 +143,103 @@ COMMENT ON FUNCTION send_refused_rows_again IS
     'may point to the wrong rows), or BeforeLoss (a restore may have lost later deliveries).';
 GRANT EXECUTE ON FUNCTION send_refused_rows_again TO waybill_api;
 
-CREATE FUNCTION cancel_sending_again(job export_jobs, keys uuid[], accepted_times timestamptz[]) RETURNS void
-LANGUAGE plpgsql AS $$
+CREATE FUNCTION rows_marked_to_send_again(job export_jobs) RETURNS TABLE (key uuid, decided_at timestamptz)
+LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 BEGIN
-    UPDATE public.row_entries AS entry
-    SET released_by = NULL, is_current = true
-    WHERE ctid = ANY (ARRAY(
-        SELECT found.ctid
-        FROM unnest(keys, accepted_times) AS one (key, accepted_at), public.rows_in_file_of(job) AS carried,
-             LATERAL (SELECT ctid, * FROM public.row_entries WHERE key = one.key AND NOT is_current OFFSET 0) AS found
-        WHERE found.batch_id = carried.batch_id
-          AND found.position <@ carried.positions
-          AND (SELECT built_at FROM public.row_batches WHERE id = found.released_by) < accepted_at
-    ))
-      AND NOT EXISTS (
-          SELECT FROM public.entries_of_row(entry.key) AS other
-          WHERE other.is_current OR other.batch_id > entry.batch_id
-      );
-    PERFORM link_owed_rows(batch.record_id, keys)
-    FROM public.rows_in_file_of(job)
-    JOIN public.row_batches AS batch ON batch.id = batch_id
-    WHERE FOUND;
+    RETURN QUERY
+    SELECT entry.key, (SELECT built_at FROM row_batches WHERE id = entry.released_by)
+    FROM rows_in_file_of(job) AS in_file,
+         -- Every such decision sets `was_passed`, so the entries of most files need not be read.
+         LATERAL (
+             SELECT id FROM row_batches WHERE id = in_file.batch_id AND was_passed AND send <> 'all' OFFSET 0
+         ) AS batch,
+         LATERAL (SELECT * FROM row_entries WHERE batch_id = batch.id OFFSET 0) AS entry
+    WHERE entry.released_by IS NOT NULL AND entry.position <@ in_file.positions;
+END $$;
+COMMENT ON FUNCTION rows_marked_to_send_again IS
+    'Returns the rows of a job''s file that a person has decided to send again, whether or not they were sent since.';
+
+CREATE FUNCTION is_replaced_by_later_files(job export_jobs) RETURNS boolean
+LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+DECLARE
+    files export_jobs[] := job || ARRAY(SELECT one.job FROM jobs_of_set(set_of(job)) AS one);
+BEGIN
+    RETURN (SELECT bool_and(status = 'Completed') FROM unnest(files))
+       AND EXISTS (SELECT FROM unnest(files) AS file, rows_marked_to_send_again(file))
+       AND NOT EXISTS (
+           SELECT FROM unnest(files) AS file, rows_in_file_of(file) AS in_file,
+                  LATERAL (SELECT * FROM row_entries WHERE batch_id = in_file.batch_id OFFSET 0) AS entry
+           WHERE entry.is_current AND entry.position <@ in_file.positions
+       );
+END $$;
+COMMENT ON FUNCTION is_replaced_by_later_files IS
+    'True if a job''s file or set was delivered, and a person has decided to send its rows again, so that none counts '
+    'as sent by it any more.';
+
+CREATE FUNCTION is_given_up_as_lost(job export_jobs) RETURNS boolean
+LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+BEGIN
+    -- Statements ask this of every file, so the first test rules most of them out cheaply.
+    IF NOT EXISTS (
+        SELECT FROM rows_in_file_of(job) WHERE (SELECT was_passed FROM row_batches WHERE id = batch_id)
+    ) AND set_of(job) IS NULL THEN
+        RETURN false;
+    END IF;
+    RETURN is_replaced_by_later_files(job) AND NOT EXISTS (
+        SELECT FROM unnest(job || ARRAY(SELECT one.job FROM jobs_of_set(set_of(job)) AS one)) AS file
+        WHERE partner_has_refused(file)
+           OR (SELECT result FROM job_answers WHERE job_id = file.id) = 'partly_accepted'
+    );
+END $$;
+COMMENT ON FUNCTION is_given_up_as_lost IS
+    'True if later files replace a job''s file or set although the partner has refused nothing of it, as after `job '
+    'resend --build-anew`. No answer to it is awaited, and a statement counts its rows with those later files.';
+
+CREATE FUNCTION cancel_sending_again(job export_jobs, keys uuid[]) RETURNS boolean
+LANGUAGE plpgsql SET enable_seqscan = off AS $$
+DECLARE
+    restored uuid[];
+    have_moved_on boolean;
+BEGIN
+    WITH unmarked AS (
+        UPDATE row_entries
+        SET released_by = NULL
+        WHERE ctid = ANY (ARRAY(
+            SELECT entry.ctid
+            FROM unnest(keys) AS one, rows_in_file_of(job) AS in_file,
+                 LATERAL (SELECT ctid, * FROM row_entries WHERE key = one AND NOT is_current OFFSET 0) AS entry
+            WHERE entry.batch_id = in_file.batch_id
+              AND entry.position <@ in_file.positions
+              AND entry.released_by IS NOT NULL
+        ))
+        RETURNING key, batch_id, digest
+    )
+    SELECT array_agg(key),
+           -- Under "changes", a file with other values of the row is no repetition.
+           bool_or(EXISTS (
+               SELECT FROM entries_of_row(unmarked.key) AS other,
+                      LATERAL (SELECT * FROM row_batches WHERE id = other.batch_id OFFSET 0) AS batch
+               WHERE other.batch_id + 0 > unmarked.batch_id
+                 AND other.position <@ (status_of_batch(batch)).held
+                 AND (batch.send = 'once' OR other.digest = unmarked.digest)
+           ))
+    INTO restored, have_moved_on
+    FROM unmarked;
+    IF restored IS NULL THEN
+        RETURN false;
+    END IF;
+    -- `revived_at` stops a waiting file that has one of the rows. A delivered one then shows that they arrived twice.
+    UPDATE row_batches SET revived_at = clock_timestamp()
+    WHERE id = ANY (ARRAY(SELECT batch_id FROM rows_in_file_of(job)));
+    PERFORM choose_current_entries(restored);
+    PERFORM link_owed_rows(batch.record_id, restored)
+    FROM rows_in_file_of(job)
+    JOIN row_batches AS batch ON batch.id = batch_id;
+    RETURN have_moved_on;
 END $$;
 COMMENT ON FUNCTION cancel_sending_again IS
     'Cancels the decisions to send these rows of a job''s file again, after it has turned out that the partner '
-    'accepted them or did not refuse them. A decision is canceled only if it was made before the row''s time in '
-    'accepted_times, and no build has taken the row since.';
+    'accepted them or did not refuse them. Returns true if a later file or a write-off has one of the rows.';
 
 CREATE FUNCTION send_unconfirmed_rows_again(of_job uuid, person text, why text) RETURNS integer
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

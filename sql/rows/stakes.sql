@@ -61,6 +61,53 @@ COMMENT ON FUNCTION refused_entries IS
     'sent. is_refused_whole says that the partner has refused the whole file, and not single rows.';
 GRANT EXECUTE ON FUNCTION refused_entries TO waybill_api;
 
+CREATE FUNCTION codes_in(partners_text text) RETURNS text LANGUAGE sql IMMUTABLE AS $$
+    SELECT string_agg(found[1], ' ')
+    FROM regexp_matches(
+        partners_text,
+        '([Dd][Uu][Pp][Ll][Ii][Cc][Aa][Tt]|\m(?:[A-Z]{1,2}\d\d|DUPL)\M'
+        '|\mTED[^\w ]\w+|\m[AI]K5(?:[^\w ]\w*){2}|\m(?:TA1|AK9)(?:[^\w ]\w*){5})',
+        'g'
+    ) AS found
+$$;
+COMMENT ON FUNCTION codes_in IS
+    'Reduces a partner''s reason, which may quote a row, to what has the form of a code of ISO 20022, ACH or X12, and '
+    'to any mention of a duplicate.';
+
+CREATE FUNCTION refusal_codes(of_job uuid, selected uuid[]) RETURNS TABLE (reader text, codes text, rows bigint)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
+SET jit = off AS $$
+BEGIN
+    RETURN QUERY
+    SELECT said.reader, codes_in(said.text), count(*)
+    FROM refused_entries(of_job, false) AS entry,
+         LATERAL (
+             SELECT max((SELECT one.reader FROM answers AS one WHERE id = part.answer_id)) AS reader,
+                    string_agg(concat_ws(' ', reported.code, reported.reason), ' ') AS text
+             FROM findings_about(entry.key) AS reported,
+                  LATERAL (SELECT * FROM answer_parts WHERE id = reported.part_id OFFSET 0) AS part
+             WHERE reported.result = 'refused' AND part.job_id = of_job
+         ) AS said
+    WHERE selected IS NULL OR entry.key IN (SELECT unnest(selected))
+    GROUP BY 1, 2
+    UNION ALL
+    SELECT DISTINCT (SELECT one.reader FROM answers AS one WHERE id = matched.answer_id), codes_in(said.text),
+           NULL::bigint
+    FROM parts_of_job(of_job) AS matched,
+         LATERAL (
+             SELECT concat_ws(' ', (part).file_code, (part).file_reason) WHERE (part).file_result = 'refused'
+             UNION ALL
+             SELECT concat_ws(' ', code, reason)
+             FROM answer_rows
+             WHERE part_id = (part).id AND result <> 'accepted' AND result = 'refused' AND is_group
+             OFFSET 0
+         ) AS said (text);
+END $$;
+COMMENT ON FUNCTION refusal_codes IS
+    'Counts the refused rows of a job that await a decision, or the selected ones, by the codes in the partner''s '
+    'reasons. `rows` is null for a refusal of the whole file or of a group. It is for roles that may not read reasons.';
+GRANT EXECUTE ON FUNCTION refusal_codes TO waybill_api, waybill_corrector, waybill_reader;
+
 CREATE FUNCTION has_decided_rows(of_job uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp
 SET enable_seqscan = off AS $$

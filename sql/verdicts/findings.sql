@@ -131,3 +131,32 @@ COMMENT ON FUNCTION verdict_of_row IS
     'the verdict on the whole file. A refusal of the whole file overrides an acceptance of the row. The result is null '
     'if the partner has not answered.';
 GRANT EXECUTE ON FUNCTION verdict_of_row TO waybill_api;
+
+CREATE FUNCTION row_accepted_at(of_job uuid, key_digest uuid) RETURNS timestamptz
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+BEGIN
+    RETURN (
+        WITH said AS MATERIALIZED (
+            SELECT listed_at,
+                   (SELECT max(result) FROM findings_about(key_digest) WHERE part_id = (part).id) AS of_row,
+                   coalesce((part).file_result IN ('accepted', 'partly_accepted'), accepts_unnamed_rows)
+                       OR (part).counted_accepted = (SELECT row_count FROM export_jobs WHERE id = of_job)
+                       AS accepts_the_rest
+            FROM parts_of_job(of_job) AS matched
+            WHERE NOT (SELECT rules ? 'reads_returns' FROM answers WHERE id = matched.answer_id)
+        )
+        SELECT min(listed_at)
+        FROM said
+        WHERE of_row = 'accepted'
+           OR (
+               of_row IS NULL
+               AND accepts_the_rest
+               AND listed_at > ALL (SELECT listed_at FROM said WHERE of_row IS NOT NULL AND of_row <> 'accepted')
+           )
+    );
+END $$;
+COMMENT ON FUNCTION row_accepted_at IS
+    'Returns when Waybill saw the first answer that accepted a row of a job''s file, or null. An answer that does not '
+    'name the row counts only if it came after all that refused it or left it pending. Returns are ignored, because '
+    'they concern payments that were accepted.';
+GRANT EXECUTE ON FUNCTION row_accepted_at TO waybill_api;

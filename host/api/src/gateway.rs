@@ -214,8 +214,9 @@ impl Gateway {
                 Err(OperationError::Refused(_)) if route.is_verb() => {}
                 Err(error) => return Err(error),
                 Ok(named) => {
-                    *job = if route.writes() { named.to_change } else { named.to_read }.id.to_string();
-                    doubt = named.doubt.filter(|_| route.writes());
+                    let takes_latest = !route.writes() || (route.changes_latest_job && named.is_only_a_key);
+                    *job = if takes_latest { named.to_read } else { named.to_change }.id.to_string();
+                    doubt = named.doubt.filter(|_| !takes_latest);
                     entry.target.clone_from(job);
                 }
             }

@@ -27,6 +27,8 @@ pub struct Route {
     pub at_worker: bool,
     /// True if the response holds a secret or a tenant's data, and so must never be stored.
     pub confidential: bool,
+    /// A delivery key means its latest job. Other changes refuse a key that has several jobs.
+    pub changes_latest_job: bool,
     /// True if the operation's own statement writes its idempotency key and its entry in the audit.
     pub atomic: bool,
     /// True if the request's body is a file, and its fields are in the query string.
@@ -88,6 +90,7 @@ impl Route {
             pending: &[],
             at_worker: false,
             confidential: false,
+            changes_latest_job: false,
             atomic: false,
             takes_file: false,
             gives_file: false,

@@ -198,8 +198,7 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
             RecordSummary::default()
         } else {
             let change = crate::ledger_change::describe(pool, id).await?;
-            let refused = crate::standing::refused_rows_at(pool, TenantId(tenant), DestinationId(id)).await?;
-            RecordSummary { refused, change, ..store::rows::owed::summary(pool, id).await? }
+            RecordSummary { change, ..store::rows::owed::summary(pool, id).await? }
         },
         keyed_queries,
         answers: AnswerFolder::read(pool, id, &terms.rules).await?,

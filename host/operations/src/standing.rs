@@ -7,9 +7,8 @@ use std::collections::HashMap;
 
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
-use waybill_rules::ids::{DestinationId, JobId, TenantId};
+use waybill_rules::ids::JobId;
 use waybill_store::answers::summaries::{self, FileStanding, Silence, SilenceState, Standing};
-use waybill_store::owed::problems::{self, FileState};
 use waybill_store::{Pool, StoreError};
 
 use crate::words::{at, bounded, counted, grouped};
@@ -58,24 +57,6 @@ impl Standings {
     pub fn files(&self, job: Uuid) -> Vec<Uuid> {
         self.0.get(&job).into_iter().flatten().map(|file| file.job).collect()
     }
-}
-
-/// How many refused rows of a destination nobody has sent again or written off.
-pub(crate) async fn refused_rows_at(
-    pool: &Pool,
-    TenantId(tenant): TenantId,
-    DestinationId(destination): DestinationId,
-) -> Result<u64, StoreError> {
-    const MOST_DELIVERIES: u16 = 200;
-    let open = problems::list(pool, Some(&[tenant]), Some(&[destination]), MOST_DELIVERIES).await?.listed;
-    let jobs: Vec<_> =
-        open.iter().filter(|one| one.state == FileState::RowsRefused).filter_map(|one| one.job).collect();
-    let standings = Standings::read(pool, &jobs).await?;
-    Ok(jobs
-        .iter()
-        .filter_map(|job| standings.of(*job))
-        .map(|one| one.refused_rows.saturating_sub(one.released_rows))
-        .sum())
 }
 
 /// A set is accepted only if each of its files is, and partly accepted only if something of it is.

@@ -62,6 +62,27 @@ pub async fn stakes(
     Ok(waybill_rules::verbs::Stakes { refused, due, held, stuck, carried, unconfirmed })
 }
 
+/// The codes with which the partner has refused some rows of a file.
+pub struct RefusalCodes {
+    pub reader: Option<String>,
+    /// The partner's reasons without their free text, apart from any mention of a duplicate.
+    pub codes: Option<String>,
+    /// `None` for a refusal of the whole file or of a group.
+    pub rows: Option<i64>,
+}
+
+/// Groups the refused rows of a job that await a decision by their codes.
+pub async fn refusal_codes(pool: &Pool, job: Uuid, selected: Option<&[Uuid]>) -> Result<Vec<RefusalCodes>, StoreError> {
+    let query = sqlx::query_as!(
+        RefusalCodes,
+        "-- store::refusal_codes
+         SELECT reader, codes, rows FROM refusal_codes($1, $2)",
+        job,
+        selected
+    );
+    run!(pool, "refusal_codes", query.fetch_all)
+}
+
 /// Counts the rows that a destination's ledgers would drop if their open question were answered with no: first the sent
 /// rows, then those that are written off or on hold.
 pub async fn ledgers(pool: &Pool, destination: Uuid) -> Result<[Rows; 2], StoreError> {

@@ -34,6 +34,8 @@ impl Operation for ApproveJob {
     type Answer = Done<JobRef>;
     const ROUTE: Route = Route {
         other_role: Some(AccessRole::Approver),
+        // Only the latest job of a delivery can wait for an approval.
+        changes_latest_job: true,
         ..Route::post("job.approve", "/jobs/{job}/approvals", AccessRole::Operator)
     };
 

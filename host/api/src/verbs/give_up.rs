@@ -38,9 +38,10 @@ pub struct GiveUp {
     /// What happens to the delivery's rows. Required if the query sends each row only once, or only when the row
     /// changes.
     pub rows: Option<RowsDecision>,
-    /// Only the rows with these keys: one key after another, each with one value for each column of the `row_key`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub keys: Vec<String>,
+    /// Only the rows with these keys: one key after another, each with one value for each column of the `row_key`. An
+    /// empty list is refused unless another field selects rows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<Vec<String>>,
     /// The same as the text of a file with one key a line, or of a CSV file whose first line names the key's columns.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_file: Option<String>,
@@ -75,9 +76,14 @@ impl Operation for GiveUp {
             }
             found => found?,
         };
-        let selection =
-            Selection::read(&context.pool, &record.job, &self.keys, self.key_file.as_deref(), self.row_ids.as_deref())
-                .await?;
+        let selection = Selection::read(
+            &context.pool,
+            &record.job,
+            self.keys.as_deref(),
+            self.key_file.as_deref(),
+            self.row_ids.as_deref(),
+        )
+        .await?;
         let Some(selection) = selection else { return Box::pin(self.of_delivery(context, record)).await };
         let Some(mut execution) = Box::pin(self.write_off(context, &record, &selection)).await? else {
             return Box::pin(Self { rows: Some(RowsDecision::WrittenOff), ..self }.of_delivery(context, record)).await;

@@ -32,9 +32,10 @@ pub struct Retry {
     pub job: String,
     /// Required unless this is a dry run.
     pub reason: Option<Words>,
-    /// Only the rows with these keys: one key after another, each with one value for each column of the `row_key`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub keys: Vec<String>,
+    /// Only the rows with these keys: one key after another, each with one value for each column of the `row_key`. An
+    /// empty list is refused unless another field selects rows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<Vec<String>>,
     /// The same as the text of a file with one key a line, or of a CSV file whose first line names the key's columns.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_file: Option<String>,
@@ -70,9 +71,14 @@ impl Operation for Retry {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let record = execution::delivery(context, &self.job).await?;
-        let selection =
-            Selection::read(&context.pool, &record.job, &self.keys, self.key_file.as_deref(), self.row_ids.as_deref())
-                .await?;
+        let selection = Selection::read(
+            &context.pool,
+            &record.job,
+            self.keys.as_deref(),
+            self.key_file.as_deref(),
+            self.row_ids.as_deref(),
+        )
+        .await?;
         let selected = selection.as_ref().map(Selection::ids);
         let facts = Box::pin(record.facts_of_rows(&context.pool, Reach::TroubledPieces, selected.as_deref())).await?;
         let plan = if selection.is_some() { verbs::retry_rows(&facts) } else { verbs::retry(&facts, self.build_anew) };

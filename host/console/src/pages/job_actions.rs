@@ -59,7 +59,10 @@ impl Actions<'_> {
     fn is_decided_by_row(&self) -> bool {
         let action = self.story.recommended.as_ref().and_then(|one| one.action.as_ref());
         let has_invalid = self.job.keyed_rows.as_ref().is_some_and(|rows| rows.owed.counts.contains_key(&WhyOwed::Bad));
-        let is_about_rows = matches!(action, Some(Action::ReleaseRefusedRows { .. }))
+        let retries_rows = |action: Option<&Action>| matches!(action, Some(Action::ReleaseRefusedRows { .. }));
+        // If some rows were refused as duplicates, no action on all of them is recommended.
+        let is_about_rows = retries_rows(action)
+            || (action.is_none() && self.story.next.iter().any(|step| retries_rows(step.action.as_ref())))
             || (has_invalid && matches!(action, Some(Action::ListOwedRows { .. })));
         is_about_rows && super::problem_rows::is_shown(self.visit, self.job)
     }

@@ -52,6 +52,10 @@ pub async fn tie(pool: &Pool, request: TieRequest<'_>) -> Result<(Uuid, String),
             "NotInFile",
             "This part does not show which row of that job's file it refuses. If you know, record it with `waybill answer add --job JOB --refused KEY`, and then dismiss this answer.",
         ),
+        TieOutcome::PaidByLaterFile => (
+            "NotInFile",
+            "That job's file never paid this row: the partner refused it there, and accepted it in a later file. Match the return to that later job. If the bank says that it only books the earlier refusal, dismiss the answer.",
+        ),
         TieOutcome::OtherDestination => ("OtherDestination", "The job goes to another destination."),
         TieOutcome::NotSentBefore => {
             ("NotSentBefore", "The partner cannot have had that job's file when this answer was first seen.")

@@ -114,8 +114,8 @@ fn why_untied(part: &AnswerPart) -> String {
         Some(WhyUntied::FitsSeveral) => format!("This could match several jobs: {jobs}."),
         Some(WhyUntied::Repeated) => {
             format!(
-                "This could match {jobs}, but the partner has sent the same answer before, so it may be about an \
-                 earlier file."
+                "This could match {jobs}, but the partner has sent the same answer before, or has refused or returned \
+                 these rows before, so it may be about an earlier file."
             )
         }
         Some(WhyUntied::OtherRows) => format!(

@@ -25,6 +25,8 @@ pub struct Named {
     pub to_read: JobRef,
     /// The job to change. For a key it is the original, so that a repeated request is about the same job as the first.
     pub to_change: JobRef,
+    /// The text is a delivery key, and neither the beginning of an id nor the name of a file.
+    pub is_only_a_key: bool,
     /// The refusal that a change gets, because another job could be meant.
     pub doubt: Option<OperationError>,
 }
@@ -50,7 +52,7 @@ pub async fn named(pool: &Pool, tenant: Uuid, within: Option<&[Uuid]>, typed: &s
         .await?
         .into_iter()
         .partition(|found| found.by_key);
-    let plainly = |id| Ok(Named { to_read: job(id), to_change: job(id), doubt: None });
+    let plainly = |id| Ok(Named { to_read: job(id), to_change: job(id), is_only_a_key: false, doubt: None });
     if let Some(id) = ids::whole(typed).filter(|_| !by_id.is_empty() || (by_key.is_empty() && within.is_none())) {
         return plainly(id);
     }
@@ -72,6 +74,7 @@ pub async fn named(pool: &Pool, tenant: Uuid, within: Option<&[Uuid]>, typed: &s
     Ok(Named {
         to_read: job(if let [only] = by_id.as_slice() { only.id } else { latest.id }),
         to_change: job(by_key.iter().find(|found| found.is_original).unwrap_or(latest).id),
+        is_only_a_key: by_id.is_empty(),
         doubt: if candidates.len() > 1 { Some(several(pool, tenant, &why, &candidates).await?) } else { None },
     })
 }
@@ -90,7 +93,7 @@ async fn by_file_name(
     let latest = found.iter().find(|job| job.expected.as_ref().is_some_and(|file| file.name == typed));
     let job = JobRef::from(latest.ok_or_else(|| missing(tenant, within, typed))?);
     let doubt = several(pool, tenant, &format!("{typed} is the name of a file"), &[job.id]).await?;
-    Ok(Named { to_read: job, to_change: job, doubt: Some(doubt) })
+    Ok(Named { to_read: job, to_change: job, is_only_a_key: false, doubt: Some(doubt) })
 }
 
 fn missing(tenant: Uuid, within: Option<&[Uuid]>, typed: &str) -> OperationError {

@@ -13,7 +13,7 @@ use waybill_rules::ids::{DestinationId, JobId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::rows::RowRules;
 use waybill_rules::verbs::{Effect, Plan, Step};
-use waybill_store::answers::read::{self, RowVerdict, VerdictSubject};
+use waybill_store::answers::read::{self, RowVerdict};
 use waybill_store::answers::summaries::Standing;
 use waybill_store::rows::records;
 use waybill_store::rows::search::{self, InvalidRow};
@@ -25,9 +25,6 @@ use crate::error::OperationError;
 use crate::jobs::{self, kept};
 use crate::message::Message;
 use crate::standing::Standings;
-
-/// A plan's warning about duplicates considers this many refusals.
-const MOST_EXAMINED: u16 = 20_000;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ProblemRows {
@@ -133,21 +130,14 @@ pub async fn current_values(
 /// How many of the refused rows that a plan sends again the partner has called duplicates.
 pub async fn duplicates_in(pool: &Pool, plan: &Plan) -> Result<u64, OperationError> {
     let sends_refused = |step: &&Step| matches!(step.effect, Effect::SendRefusedRows | Effect::SendRowsOfRefusedFile);
-    let steps: Vec<_> = plan.steps.iter().filter(sends_refused).collect();
-    if steps.is_empty() {
-        return Ok(0);
+    let mut duplicates = 0;
+    for step in plan.steps.iter().filter(sends_refused) {
+        let selected = Some(step.rows.ids.as_slice()).filter(|ids| !ids.is_empty());
+        let mut refusals = store::verbs::refusal_codes(pool, step.subject, selected).await?;
+        refusals.retain(|one| codes::is_duplicate(one.reader.as_deref(), "", one.codes.as_deref()));
+        let is_whole = step.effect == Effect::SendRowsOfRefusedFile && refusals.iter().any(|one| one.rows.is_none());
+        let named: u64 = refusals.iter().filter_map(|one| one.rows).map(i64::unsigned_abs).sum();
+        duplicates += if is_whole { step.rows.count } else { named };
     }
-    let files: Vec<_> = steps.iter().map(|step| step.subject).collect();
-    let mut duplicates = verdicts(pool, &files, 0, MOST_EXAMINED).await?;
-    duplicates.retain(|row| row.is_duplicate);
-    let count = |step: &Step| {
-        let own = duplicates.iter().filter(|row| row.job == step.subject);
-        if step.effect == Effect::SendRowsOfRefusedFile && own.clone().any(|row| row.about != VerdictSubject::Row) {
-            return step.rows.count;
-        }
-        let selected: HashSet<_> = step.rows.ids.iter().collect();
-        let is_sent = |id: Uuid| selected.is_empty() || selected.contains(&id);
-        own.filter(|row| row.awaits_decision && row.id.is_some_and(is_sent)).count() as u64
-    };
-    Ok(steps.into_iter().map(count).sum())
+    Ok(duplicates)
 }

@@ -23,16 +23,22 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// `None` if the request names no rows. `typed` has the values of one key after another.
+    /// `None` if the request has no field that selects rows. `typed` has the values of one key after another.
     pub async fn read(
         pool: &Pool,
         job: &Job,
-        typed: &[String],
+        typed: Option<&[String]>,
         key_file: Option<&str>,
         ids: Option<&[Uuid]>,
     ) -> Result<Option<Self>, OperationError> {
-        if typed.is_empty() && key_file.is_none() && ids.is_none() {
+        if typed.is_none() && key_file.is_none() && ids.is_none() {
             return Ok(None);
+        }
+        let typed = typed.unwrap_or_default();
+        if typed.is_empty() && key_file.is_none() && ids.is_none() {
+            return Err(OperationError::invalid(
+                "the list of keys is empty, so nothing was done; to decide about the whole delivery, leave out `keys`",
+            ));
         }
         let records = active_ledgers_of(pool, TenantId(job.tenant), DestinationId(job.destination), None).await?;
         // With several queries, the keys are read as those of the first one that they fit.

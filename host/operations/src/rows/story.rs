@@ -101,6 +101,7 @@ impl Sources<'_> {
         let mut story: Vec<_> = self.history.iter().map(entry_of).collect();
         story.extend(self.facts.findings.iter().filter(|one| self.verdicts.contains_key(&one.job)).map(finding));
         for job in self.history.iter().filter_map(|event| event.job) {
+            story.extend(self.acceptance_before_return(job));
             story.extend(self.answer_to_file(job));
             story.extend(self.unmatched(job));
         }
@@ -132,12 +133,26 @@ impl Sources<'_> {
             return None;
         }
         let silence = verdict.silence.filter(|one| one.state == SilenceState::Accepted).map(|one| one.until);
-        let at = self.standings.of_file(job)?.answered_at.or(silence)?;
+        let latest = self.standings.of_file(job)?.answered_at;
+        let at = match verdict.result {
+            Some(AnswerResult::Accepted) => verdict.accepted_at.or(silence).or(latest)?,
+            Some(AnswerResult::Refused) => latest?,
+            _ => silence.or(latest)?,
+        };
         let kind = if verdict.result == Some(AnswerResult::Refused) { StoryKind::Refusal } else { StoryKind::Answer };
         Some(StoryEntry {
             quoted: verdict.reason.clone(),
             ..StoryEntry::new(kind, at, Some(job), result_in_words(verdict)?)
         })
+    }
+
+    /// The acceptance of a payment that was returned later, unless a finding about the row already tells of it.
+    fn acceptance_before_return(&self, job: Uuid) -> Option<StoryEntry> {
+        let findings = || self.facts.findings.iter().filter(|one| one.job == job);
+        let is_untold = findings().any(|one| one.is_return && one.result == AnswerResult::Refused)
+            && !findings().any(|one| one.result == AnswerResult::Accepted);
+        let at = self.verdicts.get(&job)?.accepted_at.filter(|_| is_untold)?;
+        Some(StoryEntry::new(StoryKind::Answer, at, Some(job), "The partner accepted it.".to_owned()))
     }
 
     fn unmatched(&self, job: Uuid) -> Option<StoryEntry> {

@@ -11,7 +11,12 @@ use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::explain::{Reach, Recommendation, Story};
 use crate::standing::ACCEPTED_THEN_REFUSED;
-use crate::{command_line, jobs};
+use crate::{command_line, jobs, rows};
+
+const ALL_DUPLICATES: &str = "The partner calls this a duplicate, so ask whether they have processed it before. If they \
+    have, give it up and write off its rows. Retry only if they have not.";
+const SOME_DUPLICATES: &str = "The partner calls some of the refused rows duplicates, so ask whether they have processed \
+    those before, and give up any that they have. Correct the other rows in your database, then retry only those.";
 
 const fn is_retry(action: &Action) -> bool {
     matches!(
@@ -57,7 +62,12 @@ pub async fn explain(pool: &Pool, job: JobRef) -> Result<Story, OperationError> 
         let command = command_line::command(&give_up).replace(command_line::ANY_ROWS_DECISION, "written-off");
         (story.dismissal, story.way_out) = (Some(command), Some(give_up.clone()));
     }
-    match verbs::retry(&facts, false) {
+    let retry = verbs::retry(&facts, false);
+    let duplicates = match &retry {
+        Ok(plan) => Some((rows::duplicates_in(pool, plan).await?, plan.sent.count)).filter(|(count, _)| *count > 0),
+        Err(_) => None,
+    };
+    match retry {
         _ if advises_end_in_set && whole_set.is_some() => {
             let (advice, action) = if facts.is_retired {
                 (wording::obstacle(Obstacle::Retired), give_up.clone())
@@ -87,6 +97,11 @@ pub async fn explain(pool: &Pool, job: JobRef) -> Result<Story, OperationError> 
             story.recommended = Some(Recommendation::new(&record, advice, ends.then(|| give_up.clone())));
         }
         Ok(_) | Err(_) => {}
+    }
+    let is_retry_advised = story.recommended.as_ref().and_then(|one| one.action.as_ref()).is_some_and(is_retry);
+    if let Some((duplicates, sent)) = duplicates.filter(|_| is_retry_advised) {
+        let advice = if duplicates >= sent { ALL_DUPLICATES } else { SOME_DUPLICATES };
+        story.recommended = Some(Recommendation::new(&record, advice, None));
     }
     // A set cannot be given up while its last file may have arrived. Giving it up decides about refused rows only if
     // the set is complete.

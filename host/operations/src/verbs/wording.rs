@@ -48,10 +48,14 @@ pub fn lines(plan: &Plan) -> Vec<String> {
             .push(format!("The partner had accepted {accepted} earlier. Any that they processed would be duplicates."));
     }
     if plan.duplicates > 0 {
-        lines.push(format!(
-            "The partner refused {} of these as a duplicate, and may already have processed it. Ask them first, or select only the other rows.",
-            grouped(plan.duplicates)
-        ));
+        lines.push(if plan.duplicates >= plan.sent.count {
+            "The partner refused this as a duplicate, and may already have processed it. Ask them first.".to_owned()
+        } else {
+            format!(
+                "The partner refused at least {} of these as a duplicate, and may already have processed it. Ask them first, or select only the other rows.",
+                grouped(plan.duplicates)
+            )
+        });
     }
     if !plan.still_owed.is_empty() {
         let owed = rows(&plan.still_owed);

@@ -37,7 +37,7 @@ const ISO_20022: Meanings = &[
     ("AM12", "The amount is wrong or missing."),
     ("BE01", "The name does not match the account."),
     ("BE04", "The payee's address is wrong or missing."),
-    ("BE05", "The bank does not recognize the sender."),
+    ("BE05", "The other party does not recognize the sender."),
     ("CNOR", "The payee's bank does not take part in this payment scheme."),
     ("CURR", "The currency is wrong."),
     ("CUST", "The payer asked for it to be canceled."),
@@ -61,6 +61,7 @@ const ISO_20022: Meanings = &[
     ("MS03", "The bank gave no reason."),
     ("NARR", "The bank gives its reason as text."),
     ("RC01", "The bank code or BIC is wrong."),
+    ("RF01", "The bank already has a payment with this reference."),
     ("RR01", "Regulations require the payer's account or identification."),
     ("RR02", "Regulations require the payer's name or address."),
     ("RR03", "Regulations require the payee's name or address."),
@@ -114,7 +115,10 @@ const X12_GROUP: Meanings = &[
     ("3", "The group has no trailer."),
     ("4", "The control numbers of the group's header and trailer differ."),
     ("5", "The group's count of transaction sets is wrong."),
-    ("19", "The partner already has a group with this control number."),
+    (
+        "19",
+        "The partner already has a group with this control number. In version 004010, the code means that a security segment is missing.",
+    ),
 ];
 
 const X12_SET: Meanings = &[
@@ -129,6 +133,7 @@ const X12_SET: Meanings = &[
 ];
 
 const X12_APPLICATION: Meanings = &[
+    ("003", "The partner takes it for a duplicate of an earlier bill."),
     ("006", "The partner takes it for a duplicate."),
     ("007", "A required value is missing."),
     ("008", "A value is outside the allowed range."),
@@ -137,6 +142,11 @@ const X12_APPLICATION: Meanings = &[
     ("011", "A value does not match the partner's records."),
     ("012", "The values are not allowed in this combination."),
     ("024", "The partner has another reason, which it may give as text."),
+    ("111", "The partner already has an order with this number."),
+    ("119", "The partner already has a shipment with this id."),
+    ("121", "The partner already has a container with this code."),
+    ("815", "The partner already has this batch."),
+    ("817", "The partner already has this trace number."),
     ("848", "A value is wrong."),
 ];
 
@@ -149,10 +159,12 @@ const X12_SEGMENTS: [(&str, usize, Meanings); 5] = [
     ("TED", 1, X12_APPLICATION),
 ];
 
-const DUPLICATES: [&str; 12] =
-    ["AM05", "DU01", "DU02", "DU03", "DU04", "DU05", "DUPL", "R24", "TA1 025", "AK9 19", "TED 006", "AK5 23"];
+const DUPLICATES: &[&str] = &[
+    "AM05", "DU01", "DU02", "DU03", "DU04", "DU05", "DUPL", "RF01", "R24", "TA1 025", "AK9 19", "AK5 23", "TED 003",
+    "TED 006", "TED 111", "TED 119", "TED 121", "TED 815", "TED 817",
+];
 
-/// Explains the first known reason code in a finding. `code` is the partner's text for the result.
+/// Explains the reason code of a finding, and never a word of its free text. `code` is the partner's text for the result.
 pub fn explain(reader: Option<&str>, code: &str, reason: Option<&str>) -> Option<ReasonCode> {
     known_codes(reader, code, reason.unwrap_or_default()).into_iter().next()
 }
@@ -181,16 +193,27 @@ fn meaning_of(meanings: Meanings, code: &str) -> Option<String> {
 }
 
 fn known_codes(reader: Option<&str>, code: &str, reason: &str) -> Vec<ReasonCode> {
-    let among = |meanings: Meanings| {
-        let explained = |word: &str| Some(ReasonCode { meaning: meaning_of(meanings, word)?, code: word.to_owned() });
-        words(code, reason).filter_map(explained).collect()
+    let explained = |meanings: Meanings, code: &str| {
+        Vec::from_iter(meaning_of(meanings, code).map(|meaning| ReasonCode { meaning, code: code.to_owned() }))
     };
     match reader {
-        Some("pain002" | "camt054") => among(ISO_20022),
-        Some("nacha") => among(ACH),
+        Some("pain002") => explained(ISO_20022, leading_code(reason)),
+        Some("camt054") => explained(ISO_20022, code),
+        Some("nacha") => explained(ACH, code),
         Some("x12") => reason.split(' ').filter_map(code_in_segment).collect(),
         _ => Vec::new(),
     }
+}
+
+/// A status report's reason is its code, if it has one, followed by free text. In a text of capitals, a first word such
+/// as `CUST` may be either, and is not taken for a code.
+fn leading_code(reason: &str) -> &str {
+    let (first, rest) = reason.split_once(' ').unwrap_or((reason, ""));
+    let may_be_text = first != "NARR"
+        && first.chars().all(char::is_alphabetic)
+        && !rest.is_empty()
+        && !rest.contains(char::is_lowercase);
+    if may_be_text { "" } else { first }
 }
 
 fn code_in_segment(segment: &str) -> Option<ReasonCode> {
@@ -210,6 +233,13 @@ mod tests {
             ("pain002", "RJCT", "AC04 Closed in May", Some("AC04"), false),
             ("pain002", "RJCT", "NARR AM05", Some("NARR"), true),
             ("pain002", "RJCT", "XAC04", None, false),
+            ("pain002", "RJCT", "BE06 CUST UNKNOWN AT BANK", None, false),
+            ("pain002", "RJCT", "CUST UNKNOWN AT BANK", None, false),
+            ("pain002", "RJCT", "CUST Canceled by phone", Some("CUST"), false),
+            ("pain002", "RJCT", "BE06 see DU01", None, true),
+            ("camt054", "BE06", "CUST unknown", None, false),
+            ("x12", "TR", "TED*003", Some("TED 003"), true),
+            ("x12", "TR", "TED*817", Some("TED 817"), true),
             ("camt054", "MD07", "", Some("MD07"), false),
             ("nacha", "R24", "", Some("R24"), true),
             ("x12", "R", "AK5*R*5", Some("AK5 5"), false),

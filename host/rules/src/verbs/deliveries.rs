@@ -159,7 +159,13 @@ pub fn resend(delivery: &Delivery, may_replace: bool, builds_anew: bool) -> Plan
 pub fn resend_rows(delivery: &Delivery, rows: Rows, was_accepted: bool) -> Result<Plan, Obstacle> {
     let once_accepted = if was_accepted { rows.clone() } else { Rows::default() };
     let plan = finished(delivery, vec![delivery.named.step(Effect::SendRowsAgain, rows)]);
-    if delivery.is_retired { Err(Obstacle::Retired) } else { Ok(Plan { once_accepted, ..plan }) }
+    if delivery.is_retired {
+        Err(Obstacle::Retired)
+    } else if delivery.named.has_fixed_name {
+        Err(Obstacle::NameUsed)
+    } else {
+        Ok(Plan { once_accepted, ..plan })
+    }
 }
 
 /// Records whether the file has arrived. A recorded outcome is overturned only on purpose, or if the partner has refused the file.

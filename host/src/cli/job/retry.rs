@@ -93,7 +93,7 @@ impl Retry {
         let Statements { cannot_upload, overwrite_agreement, file_removed, only_if_unsent, build_anew } =
             self.statements;
         let (reason, dry_run, confirm) = (Some(Words(reason)), self.dry_run, self.confirm.code);
-        let request = api::Retry {
+        let mut request = api::Retry {
             job,
             reason,
             key_file: self.selection.read_file()?,
@@ -112,6 +112,17 @@ impl Retry {
             if !plan.steps.iter().any(|step| step.effect.creates_job()) {
                 let text = "refused rows are sent with the next file, so there is no job to wait for; leave out --wait";
                 return Err(UsageError(text.to_owned()).into());
+            }
+        }
+        if !request.dry_run && request.confirm.is_none() && output.require_terminal().is_ok() {
+            let shown = session.call(api::Retry { dry_run: true, ..request.clone() }).await?;
+            if shown.about.plan.duplicates > 0 || !shown.about.plan.once_accepted.is_empty() {
+                output.say(&waybill_operations::verbs::wording::lines(&shown.about.plan).join("\n"))?;
+                if !output.confirms("\nSend these rows again?")? {
+                    output.say("Nothing was changed.")?;
+                    return Ok(Ended::Refused);
+                }
+                request.confirm = Some(shown.about.plan_code);
             }
         }
         let done = session.call(request).await?;

@@ -8,7 +8,7 @@ use crate::cli::row::read_keys;
 pub(super) struct Selection {
     /// Only the row with this key. Repeat it for several rows, or for each column of a key.
     #[arg(long = "only", value_name = "KEY", allow_negative_numbers = true, conflicts_with = "destination")]
-    pub keys: Vec<String>,
+    pub keys: Option<Vec<String>>,
     /// Only the rows in this file, which has one key per line, up to 10,000.
     #[arg(long = "keys", value_name = "FILE", conflicts_with = "destination")]
     key_file: Option<PathBuf>,

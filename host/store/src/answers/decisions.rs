@@ -37,6 +37,8 @@ pub enum TieOutcome {
     /// The part returns rows that the job's file did not have, or it holds unclear, skipped or merely mentioned
     /// records.
     NotInFile,
+    /// The part returns rows that the partner refused in this file, and accepted in a later one.
+    PaidByLaterFile,
 }
 
 pub async fn tie(pool: &Pool, tie: &Tie<'_>) -> Result<TieOutcome, StoreError> {

@@ -350,6 +350,8 @@ pub struct VerdictOfRow {
     pub code: Option<String>,
     pub reason: Option<String>,
     pub is_disputed: bool,
+    /// When a host saw the first answer that accepted the row, even if it was refused or returned later.
+    pub accepted_at: Option<Timestamp>,
 }
 
 /// A record that may be about a row. It counts only once a person has matched it.
@@ -394,7 +396,7 @@ impl UnmatchedRecords {
 pub async fn verdict_of_row(pool: &Pool, JobId(job): JobId, digest: Uuid) -> Result<VerdictOfRow, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::verdict_of_row
-           SELECT to_jsonb(verdict) || jsonb_build_object('silence', silence_about($1))
+           SELECT to_jsonb(verdict) || jsonb_build_object('silence', silence_about($1), 'accepted_at', row_accepted_at($1, $2))
                   || CASE WHEN verdict.result <> 'refused' THEN notice_about_row($1, $2) ELSE '{}' END
                   AS "verdict!: Json<VerdictOfRow>" FROM verdict_of_row($1, $2) AS verdict"#,
         job,

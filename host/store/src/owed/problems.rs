@@ -211,6 +211,8 @@ pub struct ProblemOfDelivery {
     pub can_be_dismissed: bool,
     pub dismissed_by: Option<String>,
     pub dismissed_because: Option<String>,
+    /// What speaks against the recorded outcome, while that needs a person.
+    pub contradiction: Option<String>,
 }
 
 pub async fn of_delivery(pool: &Pool, tenant: Uuid, key: &str) -> Result<Option<ProblemOfDelivery>, StoreError> {
@@ -218,7 +220,8 @@ pub async fn of_delivery(pool: &Pool, tenant: Uuid, key: &str) -> Result<Option<
         ProblemOfDelivery,
         r#"-- store::problem_of_delivery
            SELECT coalesce(open.job_id, latest.job_id) AS job, coalesce(open.state <> 'unknown', false) AS "can_be_dismissed!",
-                  dismissed_by AS "dismissed_by?", dismissed_because AS "dismissed_because?"
+                  dismissed_by AS "dismissed_by?", dismissed_because AS "dismissed_because?",
+                  CASE WHEN open.state = 'contradicted' THEN latest_contradiction(open.job_id) END AS contradiction
            FROM (SELECT * FROM problems WHERE tenant_id = $1 AND delivery_key = $2 AND (closed_at IS NULL OR NOT is_about_rows)
                  ORDER BY closed_at DESC NULLS FIRST LIMIT 1) AS latest
            LEFT JOIN open_problems AS open ON open.tenant_id = $1 AND open.delivery_key = $2

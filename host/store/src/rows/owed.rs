@@ -63,7 +63,7 @@ pub enum RowStanding {
 pub struct RecordSummary {
     /// How many rows are owed, apart from refused ones and those that are still in their first file.
     pub owed: BTreeMap<WhyOwed, u64>,
-    /// How many more are owed because the partner has refused them, in the 200 newest deliveries that need attention for that.
+    /// How many more are owed because the partner has refused them, and nobody has retried them or written them off.
     #[serde(default)]
     pub refused: u64,
     /// By query: the value that `:delivered_until` gets next, if its other parameters are those of the last job.
@@ -129,7 +129,7 @@ pub struct LookedUpRow {
     pub unmatched_answer: Option<Uuid>,
 }
 
-/// Leaves `refused` and `change` empty. [`super::change::read`] has the facts for the latter.
+/// Leaves `change` empty. [`super::change::read`] has the facts for it.
 pub async fn summary(pool: &Pool, destination: Uuid) -> Result<RecordSummary, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::describe_ledger_of

@@ -147,3 +147,41 @@ async fn payments_with_uuid_keys_are_matched_and_an_unknown_id_is_reported_as_un
     acme.create("second");
     acme.until("waybill job explain second", "shorten the id to 35 characters in the query").await.map(drop)
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_return_belongs_to_the_file_that_paid_the_row_and_moves_no_date_of_acceptance() -> anyhow::Result<()> {
+    let acme = sepa().await?;
+    let _host = acme.host().await?;
+    let first = acme.delivered("first").await?;
+    answer(&acme, "status-1.xml", status(&["R-1001"])).await?;
+    acme.ok("waybill job retry first --reason corrected");
+    sql(
+        &acme,
+        "INSERT INTO source.payments SELECT 'R-1003', name, 30, routing, account, iban, '' FROM source.payments LIMIT 1",
+    );
+    acme.delivered("second").await?;
+    answer(&acme, "status-2.xml", status(&[]).replace("000001", "000002")).await?;
+    let story = |key: &str| acme.ok(&format!("waybill row find {key} --json")).json()["rows"][0]["story"].clone();
+    let (paid, other) = (story("R-1001"), story("R-1003"));
+
+    // The amount is wrong, so a person must match this one.
+    let unclear = answer(&acme, "return-1.xml", notification(&["CRDT ICDT RRTN 9.50 R-1001"])).await?;
+    acme.run(&format!("waybill answer tie {unclear} --job {first} --reason guess")).says(4, &["never paid"]);
+    acme.ok(&format!("waybill answer dismiss {unclear} --reason 'not ours'"));
+
+    answer(&acme, "return-2.xml", notification(&["CRDT ICDT RRTN 10 R-1001"])).await?;
+    assert_eq!((state(&acme, "second").as_str(), acme.count("answers WHERE needs_person")), ("rows_refused", 0));
+    assert_eq!(story("R-1003"), other);
+    let returned = story("R-1001");
+    let (last, earlier) = returned.as_array().unwrap().split_last().unwrap();
+    let dates = |entries: &[serde_json::Value]| entries.iter().map(|one| one["at"].clone()).collect::<Vec<_>>();
+    assert_eq!((dates(earlier), last["kind"].as_str()), (dates(paid.as_array().unwrap()), Some("return")));
+
+    // Nothing shows whether a further return is a copy of that one.
+    acme.ok("waybill job retry second --reason 'a new account'");
+    acme.delivered("third").await?;
+    answer(&acme, "status-3.xml", status(&[]).replace("000001", "000003")).await?;
+    answer(&acme, "return-3.xml", notification(&["CRDT ICDT RRTN 10.00 R-1001"])).await?;
+    assert_eq!((state(&acme, "third").as_str(), acme.count("answers WHERE needs_person")), ("delivered", 1));
+    Ok(())
+}

@@ -14,7 +14,7 @@ pub(crate) fn zone_at_noon(acme: &SftpPartner) -> String {
 }
 
 /// The arrival, files, rows and sums of each total.
-fn totals(acme: &SftpPartner, options: &str) -> Value {
+pub(crate) fn totals(acme: &SftpPartner, options: &str) -> Value {
     let statement = acme.ok(&format!("waybill partner statement acme --json {options}")).json();
     let sums =
         |total: &Value| total["sums"].as_array().unwrap().iter().map(|sum| sum["sent"].clone()).collect::<Value>();

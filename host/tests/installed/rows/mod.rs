@@ -1,6 +1,7 @@
 //! Queries with a `row_key`, which send each row once. The tests check the files that the partner has received.
 
 mod bad_rows;
+mod changed_minds;
 mod crossed;
 mod decisions;
 mod giving_up;

@@ -6,8 +6,11 @@ use waybill_tests::{ApiHost, SftpPartner};
 use super::{DESTINATIONS, MANIFEST, ids, lines, payments, sql, state};
 
 /// Four payments, in two files and a manifest.
-async fn with_manifest(send: &str, rules: &str) -> anyhow::Result<SftpPartner> {
-    let acme = payments(&[KEEPS], send, rules).await?;
+pub(super) async fn with_manifest(send: &str, rules: &str) -> anyhow::Result<SftpPartner> {
+    Ok(split_into_set(payments(&[KEEPS], send, rules).await?))
+}
+
+pub(super) fn split_into_set(acme: SftpPartner) -> SftpPartner {
     sql(&acme, "INSERT INTO source.payments VALUES (3), (4)");
     acme.edit(DESTINATIONS, "row_key =", "amount = 'amount'\nrow_key =");
     acme.ok(&format!("sed -i '/^name = /d' {MANIFEST}"));
@@ -15,11 +18,11 @@ async fn with_manifest(send: &str, rules: &str) -> anyhow::Result<SftpPartner> {
                    [[member]]\nname = '{key}-manifest.csv'\nlist = { line = '{name}' }\n[options]";
     acme.edit(MANIFEST, "[options]", members);
     acme.ok("waybill doctor snooze database_settings --for 1d --reason tests");
-    Ok(acme)
+    acme
 }
 
 /// Creates the set `a`, which stops at this file.
-async fn stopped_at(acme: &SftpPartner, file: &str) -> anyhow::Result<()> {
+pub(super) async fn stopped_at(acme: &SftpPartner, file: &str) -> anyhow::Result<()> {
     acme.server.put(file, "a stranger's file")?;
     acme.create("a");
     acme.until("waybill job explain a --json", "--file-removed").await?;

@@ -103,6 +103,15 @@ impl Record {
         }
     }
 
+    /// What needs attention although the partner has the file and has said nothing against it: they have accepted rows
+    /// after a person decided to send them again.
+    fn contradiction_by_acceptance(&self) -> Option<&str> {
+        let problem = self.problem.as_ref().filter(|problem| problem.job == Some(self.job.id))?;
+        let has_objected = self.partner.answer.as_ref()?.kind.is_against()
+            || self.partner.standing.as_ref().is_some_and(|one| one.is_disputed || one.counts_disagree);
+        problem.contradiction.as_deref().filter(|_| self.job.status == Status::Completed && !has_objected)
+    }
+
     /// The owed rows that the query no longer returns, and that later runs would find if it did.
     pub(crate) fn rows_that_may_return(&self) -> u64 {
         let rows = self.rows.as_ref().filter(|rows| !rows.depends_on_period);
@@ -190,6 +199,13 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
             action,
             "Answer the question about the ledger. The partner's details show what changed.",
         ));
+    }
+    if let Some(why) = record.contradiction_by_acceptance() {
+        let advice = format!(
+            "{why} Ask the partner what they have processed, and resend by key only the rows that they lack. Then give \
+             this job up, which sends nothing."
+        );
+        return Some(Step::new(Action::Dismiss(job.into()), &advice));
     }
     if record.is_refused_manifest() {
         let (attempt, to) = (job.attempt, Outcome::NotDelivered);
