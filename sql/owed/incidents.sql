@@ -185,6 +185,19 @@ COMMENT ON FUNCTION record_findings IS
     'advice and destinations (the ids of those that it concerns).';
 GRANT EXECUTE ON FUNCTION record_findings TO waybill_recovery;
 
+CREATE FUNCTION was_dealt_with(problem problems) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    -- A further refusal clears the announced state (record_verdict).
+    IF problem.state IS NULL THEN
+        RETURN EXISTS (SELECT FROM export_jobs AS job, rows_marked_to_send_again(job) WHERE id = problem.job_id);
+    END IF;
+    RETURN problem.state IN ('rows_refused', 'contradicted')
+        AND (delivery_state(problem.tenant_id, problem.delivery_key)).state = 'rows_to_follow';
+END $$;
+COMMENT ON FUNCTION was_dealt_with IS
+    'True if a person has retried the refused rows for which an open problem was announced. The problem stays open '
+    'until they have arrived, but must not keep another refusal from being announced.';
+
 CREATE FUNCTION announce_problem(problem uuid, seen_state text, seen_job uuid, reason text, of_cause text)
 RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -212,9 +225,10 @@ BEGIN
           -- come back if the incident has not grown for an hour, and a job created since then was delivered.
           OR (
               EXISTS (
-                  SELECT FROM problems
+                  SELECT FROM problems AS earlier
                   WHERE incidents @> ARRAY[incident.id]
                     AND destination_id = this_problem.destination_id AND closed_at IS NULL
+                    AND NOT was_dealt_with(earlier)
               )
               AND (
                   grown_at > clock_timestamp() - interval '1 hour'

@@ -90,19 +90,19 @@ FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL A
      why_rows_wait(destination_id) AS why
 WHERE why NOT IN ('restored', 'earlier_files') AND (SELECT enabled FROM destinations WHERE id = destination_id)
 UNION ALL
--- A batch without a job, such as a balance, has found owed rows (`row_debts`) that need a decision.
-SELECT 'rows_missed', destination_id, NULL, query, NULL, NULL
-FROM row_records AS ledger
-WHERE retired_at IS NULL
-  AND (
-      SELECT true
-      FROM row_batches AS origin
-      WHERE record_id = ledger.id
-        AND has_debts
-        AND job_id IS NULL
-        AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person LIMIT 1)
-      LIMIT 1
-  )
+-- A batch without a job, such as a balance, has found owed rows that need a decision. `why` is the id of the latest
+-- such batch, so that further rows are announced too.
+SELECT 'rows_missed', destination_id, NULL, query, latest.id::text, NULL
+FROM row_records AS ledger,
+     LATERAL (
+         SELECT max(origin.id + 0) AS id
+         FROM row_batches AS origin
+         WHERE record_id = ledger.id
+           AND has_debts
+           AND job_id IS NULL
+           AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person LIMIT 1)
+     ) AS latest
+WHERE retired_at IS NULL AND latest.id IS NOT NULL
 UNION ALL
 -- A check has shown that a query cannot run.
 SELECT 'query_fails', destination_id, NULL, 'next_file', fault, NULL

@@ -49,13 +49,16 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                    ORDER BY entry.id
                ) FILTER (
                    -- A request (an entry with an `origin`) is copied only if it may have taken effect. A new job is not
-                   -- copied once it has been published, because the publish has a line of its own.
+                   -- copied once it has been published, because the publish has a line of its own, or if it has turned
+                   -- out to have nothing to send.
                    WHERE action IN ('refusing_answer', 'add_answer', 'write_off_rows', 'resend_rows')
                       OR origin IS NOT NULL
                           AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore')
                           AND CASE
                               WHEN action IN ('job.create', 'job.send_file', 'job.resend', 'destination.run_now')
-                                  THEN job.id IS NOT NULL AND job.publish_intended_at IS NULL
+                                  THEN job.id IS NOT NULL
+                                      AND job.publish_intended_at IS NULL
+                                      AND job.rejection ->> 'code' IS DISTINCT FROM 'nothing_to_send'
                               WHEN action = 'job.cancel'
                                   THEN coalesce(job.cancellation_request_id, job.stop_request_id) IS NOT NULL
                               WHEN action = 'job.edit' THEN job.version > 1

@@ -120,6 +120,10 @@ DECLARE
     entries tid[];
     keys uuid[];
     last_read timestamptz;
+    is_refused_or_lost boolean := this_batch.was_passed AND EXISTS (
+        SELECT FROM jobs_with_batch(this_batch)
+        WHERE latest_contradiction((job).id) IS NOT NULL OR is_given_up_as_lost(job)
+    );
 BEGIN
     IF NOT is_dry_run THEN
         -- The batch is checked again under the ledger's lock, because it may have changed since it was listed.
@@ -141,9 +145,11 @@ BEGIN
         SELECT is_current AND greatest(read_at, this_batch.began_at) >= read_before AS is_still_read
     ) AS query
     -- A row that an answer has refused keeps its entries, because only they show that it was sent again or written off.
-    -- Without them, its job would need attention again.
+    -- Without them, its job would need attention again. The same holds for a file that was wholly refused or lost.
     CROSS JOIN LATERAL (
-        SELECT is_still_read OR EXISTS (SELECT FROM findings_about(entry.key) WHERE result = 'refused') AS stays
+        SELECT is_still_read
+            OR (is_refused_or_lost AND NOT is_current)
+            OR EXISTS (SELECT FROM findings_about(entry.key) WHERE result = 'refused') AS stays
         OFFSET 0
     ) AS judged
     WHERE batch_id = of_batch AND position >> 14 = chunk;

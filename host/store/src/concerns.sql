@@ -5,6 +5,7 @@ SELECT kind AS "kind!", tenant_id AS "tenant!", id AS "destination!", name AS "d
        why, answer_id AS answer,
        -- The doctor counts unknown outcomes by destination, so they are snoozed together.
        id || '/' || CASE WHEN kind IN ('unknown_outcomes', 'needs_attention') THEN ''
+                         WHEN kind = 'rows_missed' THEN subject || '/' || why
                          ELSE coalesce(answer_id::text, job_id::text, nullif(subject, name), '') END AS "identity!",
        (SELECT created_at FROM export_jobs
         WHERE id = (SELECT coalesce(replaces_job_id, id) FROM export_jobs WHERE id = ranked.job_id)) AS "created_at?: _"

@@ -2,10 +2,10 @@
 
 use waybill_tests::api_host::{documents, receiver};
 use waybill_tests::sftp_partner::KEEPS;
-use waybill_tests::{ApiHost, Process, SftpPartner};
+use waybill_tests::{ApiHost, Process, SftpPartner, wait};
 
 use super::messages::mail_server;
-use crate::rows::with_margin;
+use crate::rows::{add, payments, with_margin};
 
 /// A host with a mail channel and a chat channel.
 struct NotifyingHost {
@@ -32,10 +32,14 @@ impl NotifyingHost {
         Ok([&self.mail, &self.chat]
             .map(|channel| documents(channel).iter().filter(|message| message.to_string().contains(text)).count()))
     }
+
+    async fn has_messages(&self, text: &str, count: usize) -> anyhow::Result<()> {
+        wait::until(text, async || Ok((self.messages(text).await? == [count; 2]).then_some(()))).await
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_missed_row_is_mailed_and_posted_to_chat_once() -> anyhow::Result<()> {
+async fn each_find_of_missed_rows_is_mailed_and_posted_to_chat_once() -> anyhow::Result<()> {
     let host = NotifyingHost::of(with_margin("once", "", "balance = '90d'").await?).await?;
     let acme = &host.acme;
     acme.delivered("a").await?;
@@ -44,10 +48,33 @@ async fn a_missed_row_is_mailed_and_posted_to_chat_once() -> anyhow::Result<()> 
     acme.run("waybill status").says(4, &["No run will pick up these rows"]);
     assert_eq!(host.messages("Rows were missed").await?, [1, 1]);
 
+    // The next balance finds the same row again, which is no news, and one more.
+    acme.run("waybill partner balance acme").says(4, &["1 row is owed"]);
+    acme.ok("psql $DB -c \"INSERT INTO source.payments VALUES (4, 8, now() - interval '10 days')\"");
+    acme.run("waybill partner balance acme").says(4, &["2 rows are owed"]);
+    host.has_messages("Rows were missed", 2).await?;
+
     acme.run("waybill doctor snooze rows_missed --for 1d --reason later").says(4, &["DismissInstead"]);
     acme.ok("waybill partner balance acme --write-off --reason paid");
-    assert_eq!(host.messages("Cleared: Rows were missed").await?, [1, 1]);
-    assert_eq!(host.messages("Rows were missed").await?, [2, 2]);
+    host.has_messages("Cleared: Rows were missed", 2).await?;
+    assert_eq!(host.messages("Rows were missed").await?, [4, 4]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_refusal_is_announced_while_the_retried_rows_of_an_earlier_one_wait_for_the_next_file() -> anyhow::Result<()>
+{
+    let host = NotifyingHost::of(payments(&[KEEPS], "once", "").await?).await?;
+    let acme = &host.acme;
+    acme.delivered("a").await?;
+    add(acme, 3);
+    add(acme, 4);
+    acme.delivered("b").await?;
+    for (refusals, (key, row)) in [("b", 3), ("b", 4), ("a", 1)].into_iter().enumerate() {
+        acme.ok(&format!("waybill answer add --job {key} --result partly-accepted --refused {row} --reason call"));
+        host.has_messages("The partner's answer", refusals + 1).await?;
+        acme.ok(&format!("waybill job retry {key} --reason corrected; waybill status"));
+    }
     Ok(())
 }
 

@@ -12,6 +12,7 @@ mod parallel_pieces;
 mod pieces;
 mod plans;
 mod promise;
+mod purged;
 mod questions;
 mod sets;
 mod single_rows;

@@ -106,7 +106,14 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
         ));
     }
     if record.has_settled_rows() {
-        return Some("None of its rows are still owed: each was delivered in another file or written off.".to_owned());
+        // The rows in the delivered files of a broken set are neither, and a purge removes what shows that.
+        let is_purged = record.purged_at.is_some() || (rows.has_purged_rows && record.is_in_set());
+        let sentence = if is_purged {
+            "None of its rows are still owed. Since a purge, Waybill cannot tell what became of each."
+        } else {
+            "None of its rows are still owed: each was delivered in another file or written off."
+        };
+        return Some(sentence.to_owned());
     }
     if let Some(later) = delivery_after_broken_build(record) {
         return Some(format!(
