@@ -59,10 +59,7 @@ impl Actions<'_> {
     fn is_decided_by_row(&self) -> bool {
         let action = self.story.recommended.as_ref().and_then(|one| one.action.as_ref());
         let has_invalid = self.job.keyed_rows.as_ref().is_some_and(|rows| rows.owed.counts.contains_key(&WhyOwed::Bad));
-        let retries_rows = |action: Option<&Action>| matches!(action, Some(Action::ReleaseRefusedRows { .. }));
-        // If some rows were refused as duplicates, no action on all of them is recommended.
-        let is_about_rows = retries_rows(action)
-            || (action.is_none() && self.story.next.iter().any(|step| retries_rows(step.action.as_ref())))
+        let is_about_rows = has_refused_rows_to_review(self.story)
             || (has_invalid && matches!(action, Some(Action::ListOwedRows { .. })));
         is_about_rows && super::problem_rows::is_shown(self.visit, self.job)
     }
@@ -160,17 +157,24 @@ impl Actions<'_> {
     }
 }
 
+/// If some of them were refused as duplicates, no action on all of them is recommended.
+fn has_refused_rows_to_review(story: &Story) -> bool {
+    let retries_rows = |action: &Action| matches!(action, Action::ReleaseRefusedRows { .. });
+    story.recommended.as_ref().is_some_and(|recommended| match &recommended.action {
+        Some(action) => retries_rows(action),
+        None => story.next.iter().filter_map(|step| step.action.as_ref()).any(retries_rows),
+    })
+}
+
 /// The one button of a job's row in the inbox. `None` if the person has to see the job's page first.
 pub(super) async fn in_a_row(visit: &Visit<'_>, job: Uuid, story: &Story, title: &str) -> Result<Option<Markup>> {
-    let Some((advice, action)) = story.recommended.as_ref().and_then(|one| Some((&one.advice, one.action.as_ref()?)))
-    else {
-        return Ok(None);
-    };
+    let recommended = story.recommended.as_ref().and_then(|one| Some((&one.advice, one.action.as_ref()?)));
+    // Nobody should approve a file, or pay a refused row again, without having seen it.
+    if matches!(recommended, Some((_, Action::Approve { .. }))) || has_refused_rows_to_review(story) {
+        return Ok(Some(html! { a.button href=(visit.job_link(job)) { "Review" } }));
+    }
+    let Some((advice, action)) = recommended else { return Ok(None) };
     let form = match (action, first_sending(story).or_else(|| settlement(visit, story))) {
-        // Nobody should approve a file, or pay a refused row again, without having seen it.
-        (Action::Approve { .. } | Action::ReleaseRefusedRows { .. }, _) => {
-            return Ok(Some(html! { a.button href=(visit.job_link(job)) { "Review" } }));
-        }
         (Action::Look(_), _) => None,
         // The row has no room for the advice, so the dialog has it.
         (_, Some(form)) => Some(form.means(advice)),
