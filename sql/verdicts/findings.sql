@@ -14,7 +14,7 @@ RETURNS TABLE (part answer_parts, answer_id uuid, listed_at timestamptz, accepts
 LANGUAGE sql STABLE
 BEGIN ATOMIC
     SELECT one, answer.id, answer.listed_at, (answer.rules ->> 'accepts_unnamed_rows')::boolean
-    FROM public.answer_parts AS one JOIN public.answers AS answer ON answer.id = one.answer_id
+    FROM public.answer_parts AS one, LATERAL (SELECT * FROM public.answers WHERE id = one.answer_id OFFSET 0) AS answer
     WHERE one.job_id = job AND answer.outcome = 'read';
 END;
 COMMENT ON FUNCTION parts_of_job IS
@@ -53,8 +53,11 @@ BEGIN ATOMIC
                ) OVER (PARTITION BY reported.row_digest) AS refused_at,
                bool_or(reported.code = 'mentioned without a result')
                    OVER (PARTITION BY reported.row_digest) AS is_mentioned
-        FROM public.parts_of_job(job) AS matched
-        JOIN public.answer_rows AS reported ON reported.part_id = (matched.part).id AND reported.result <> 'accepted'
+        FROM public.parts_of_job(job) AS matched,
+             LATERAL (
+                 SELECT * FROM public.answer_rows AS one
+                 WHERE one.part_id = (matched.part).id AND one.result <> 'accepted' OFFSET 0
+             ) AS reported
         ORDER BY reported.row_digest, reported.result = 'refused' DESC, matched.listed_at DESC, reported.number
     ),
     with_acceptance AS (

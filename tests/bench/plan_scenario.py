@@ -230,6 +230,32 @@ def selected_rows(partner: Partner) -> Iterator[str]:
     partner.export(len(keys[2::4]))
 
 
+def changed_minds(partner: Partner) -> Iterator[str]:
+    yield "the rows of a lost file are sent again"
+    keys = partner.add()
+    lost = partner.export(partner.size)
+    decide("job", "resend", lost, "--build-anew")
+    waybill("partner", "statement", partner.name)
+    partner.export(partner.size)
+
+    yield "the partner accepts the lost file after all"
+    partner.answer(f"status-{lost}.1", {str(key): "ok" for key in keys})
+    partner.look_at(lost, keys)
+
+    yield "refused rows are accepted in the next file"
+    keys = partner.add()
+    first = partner.export(partner.size)
+    partner.answer(f"status-{first}.1", {str(key): "ok" if key % 2 else "refused" for key in keys})
+    waybill("partner", "show", partner.name)
+    decide("job", "retry", first)
+    retried = [key for key in keys if key % 2 == 0]
+    second = partner.export(len(retried))
+    partner.answer(f"status-{second}.1", {str(key): "ok" for key in retried})
+
+    yield "they are returned"
+    partner.answer(f"return-{second}.1", {str(key): "refused" for key in retried})
+
+
 def unknown_ids(partner: Partner) -> Iterator[str]:
     yield "an answer refuses ids that the file did not have"
     keys = partner.add()
@@ -359,6 +385,7 @@ def readers(name: str, terms: str = "") -> str:
 
 
 BY_LABEL = WHOLE_FILE + TEMPLATE + readers("*", 'rows_by = "label"')
+RETURNS_BY_ROWS = readers("{key}.*").replace("return-{key}.*", "return-*")
 UNSEEN = "limits.read_back_mib = 0\n" + WHOLE_FILE
 KEEP_FILES = 'keep_files = "1d"'
 IN_PIECES = f'[[member]]\nname = "{{key}}.csv"\nquery = "rows"\npieces = {{ rows = {PIECE_ROWS} }}\n'
@@ -385,6 +412,7 @@ STORIES: dict[str, tuple[Story, Terms]] = {
     "by-rows": (answers(""), Terms(manifest=WHOLE_FILE + readers("*"))),
     "by-labels": (answers("L"), Terms(builder="template", manifest=BY_LABEL)),
     "selected": (selected_rows, Terms(manifest=WHOLE_FILE + readers("{key}.*"), query='find_by = ["amount"]')),
+    "changed-minds": (changed_minds, Terms(manifest=WHOLE_FILE + RETURNS_BY_ROWS)),
     "unknown-ids": (unknown_ids, Terms(manifest=WHOLE_FILE + readers("{key}.*"))),
     "mentions": (mentions(""), Terms(manifest=WHOLE_FILE + JSON_READER)),
     "label-mentions": (mentions("L"), Terms(builder="template", manifest=JSON_BY_LABEL)),

@@ -26,8 +26,8 @@ SELECT jsonb_build_object(
            'is_retried', in_ledger.is_retried IS TRUE AND sent.is_skipped IS NOT TRUE,
            'is_written_off', coalesce(reported.result = 'refused' AND NOT reported.is_group AND (in_ledger.job IS NULL OR sent.is_skipped OR (in_ledger.counts_as_sent AND is_given_up)), false),
            'awaits_decision', coalesce(in_ledger.counts_as_sent AND NOT in_ledger.is_disputed AND NOT is_given_up, false)) AS "row!: Json<RowVerdict>"
-FROM verdict JOIN answer_parts AS part ON part.id = verdict.part_id
-LEFT JOIN answer_rows AS reported ON reported.part_id = verdict.part_id AND reported.number = verdict.number
+FROM verdict CROSS JOIN LATERAL (SELECT * FROM answer_parts WHERE id = verdict.part_id OFFSET 0) AS part
+LEFT JOIN LATERAL (SELECT * FROM answer_rows WHERE part_id = verdict.part_id AND number = verdict.number OFFSET 0) AS reported ON true
 JOIN file ON file.job = verdict.job
 CROSS JOIN LATERAL row_in_file(verdict.job, verdict.row_digest) AS sent
 LEFT JOIN in_ledger ON in_ledger.job = verdict.job AND in_ledger.row_digest = verdict.row_digest
