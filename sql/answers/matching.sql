@@ -67,8 +67,8 @@ BEGIN
     sent AS (
         SELECT DISTINCT entry.key, candidate.job,
                EXISTS (
-                   SELECT FROM public.findings_about(entry.key) AS reported
-                   JOIN public.answer_parts AS part ON part.id = reported.part_id
+                   SELECT FROM public.findings_about(entry.key) AS reported,
+                          LATERAL (SELECT job_id FROM public.answer_parts WHERE id = reported.part_id OFFSET 0) AS part
                    WHERE reported.result = 'refused' AND part.job_id = candidate.job
                ) AS was_refused
         FROM entry
