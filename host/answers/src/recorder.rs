@@ -151,7 +151,7 @@ impl<'a> Recorder<'a> {
             if let RecordKind::Entry(entry) = &kind
                 && sent.is_empty()
             {
-                clues.extend(entry.clues(finding.words.as_deref().unwrap_or_default()).iter().cloned());
+                clues.extend(entry.clues(finding.words.as_deref().unwrap_or_default()));
             }
             records.push((finding, kind, sent));
         }
@@ -214,7 +214,8 @@ impl<'a> Recorder<'a> {
         entry: &BankEntry,
         by_clue: &PaymentsByClue,
     ) -> Vec<RecordedFinding> {
-        let suspected = entry.clues(finding.words.as_deref().unwrap_or_default()).iter().filter_map(|clue| {
+        let clues = entry.clues(finding.words.as_deref().unwrap_or_default());
+        let suspected = clues.iter().filter_map(|clue| {
             let mut payments: Vec<_> = by_clue.get(clue)?.iter().filter(|one| entry.may_be_about(clue, one)).collect();
             let is_label = payments.iter().any(|payment| payment.is_exact);
             payments.retain(|payment| payment.is_exact == is_label);

@@ -123,6 +123,11 @@ impl Route {
         self.is_verb() || self.name == "row.decide"
     }
 
+    /// True if a form shows the result of a dry run before it acts.
+    pub fn has_preview(&self) -> bool {
+        self.has_plan() || self.name == "answer.tie"
+    }
+
     pub fn has_json_body(&self) -> bool {
         self.method != "GET" && !self.takes_file
     }

@@ -85,7 +85,7 @@ const newKey = () => crypto.getRandomValues(new Uint32Array(4)).join('-');
 /** Shows what the form of a verb would do, once its choices are made. @param {HTMLFormElement} form */
 function showPlan(form) {
   const place = form.querySelector('.plan');
-  if (!place || form.querySelector(':is(select, [type=radio], [type=checkbox]):invalid')) return;
+  if (!place || form.querySelector(':is(select, [type=radio], [type=checkbox], [name=job]):invalid')) return;
   const body = fieldsOf(form);
   body.delete('confirm');
   body.set('dry_run', 'on');

@@ -62,7 +62,7 @@ impl Summary {
     ) -> anyhow::Result<Self> {
         let (mut timelines, mut explanations) = (Vec::new(), Vec::new());
         for job in jobs.iter().filter(|job| job.case.loses_worker() || job.case == Case::Replacement) {
-            let story = Story::of(&waybill_operations::jobs::record(&demo.reader, job.id).await?);
+            let story = Box::pin(Story::read(&demo.reader, job.id)).await?;
             let (state, lines) = (story.state.clone(), story.timeline.clone());
             timelines.push(JobTimeline { job: job.key, case: job.case.description(), state, lines });
             if job.case.loses_worker() {

@@ -99,6 +99,7 @@ fn add(one: Standing, other: Standing) -> Standing {
         refused_groups: one.refused_groups + other.refused_groups,
         released_rows: one.released_rows + other.released_rows,
         written_off_rows: one.written_off_rows + other.written_off_rows,
+        undecided_rows: one.undecided_rows + other.undecided_rows,
         has_rows_to_release: one.has_rows_to_release || other.has_rows_to_release,
         has_doubtful_labels: one.has_doubtful_labels || other.has_doubtful_labels,
         is_numbered_differently: one.is_numbered_differently || other.is_numbered_differently,

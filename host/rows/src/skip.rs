@@ -10,6 +10,7 @@ use time::OffsetDateTime;
 use tokio::sync::Mutex;
 use uuid::Uuid;
 use waybill_plugin::{Destination, FilteredQuery, RowFilter, RowOffer, RowTaker};
+use waybill_rules::answers::identifiers::with_hyphens;
 use waybill_rules::zone::Zone;
 use waybill_source::{Origin, RowSecret, SourceError};
 use waybill_spool::Spool;
@@ -42,13 +43,15 @@ impl From<StoreError> for SkipError {
     }
 }
 
-/// The digest of each key that a person has named, with the digest of its [`loose_spelling`].
-pub type NamedKeys = HashMap<Uuid, Uuid>;
+/// The digest of each key that a person has named, with the digest of its [`loose_spelling`]. A key that a
+/// spreadsheet has rounded has no such spelling, because it may mean many rows.
+pub type NamedKeys = HashMap<Uuid, Option<Uuid>>;
 
 /// A digest that is equal for keys which a spreadsheet may turn into each other, such as `0998`, `998` and `998.0`.
 pub fn loose_spelling<'a>(secret: &RowSecret, key: impl IntoIterator<Item = &'a str>) -> Uuid {
     let loose = |value: &str| {
-        let value = value.trim();
+        let whole = with_hyphens(value.trim());
+        let value = whole.as_deref().unwrap_or(value.trim());
         let value = if value.contains('.') { value.trim_end_matches('0').trim_end_matches('.') } else { value };
         let parts = value.trim_start_matches(['+', '\'']).split_inclusive(|one: char| !one.is_ascii_digit());
         parts.map(|part| part.trim_start_matches('0').to_lowercase()).collect::<String>()
@@ -82,7 +85,7 @@ pub struct SkipCounts {
     pub not_returned: u64,
     /// The keys that the query did not return, and that the ledger does not have either.
     pub unknown: Vec<Uuid>,
-    /// The keys that the query did not return, and that resemble the key of an unsent row.
+    /// The keys that the query did not return, and that look rounded or resemble the key of an unsent row.
     pub misspelt: Vec<Uuid>,
 }
 
@@ -143,7 +146,7 @@ impl Skip<'_> {
             reads_status: batch.is_none() || decisions::has_unsettled_files(pool, *record).await?,
             unseen: self.only.clone().map(Mutex::new),
             secret: RowSecret::new(&secret.0),
-            spellings: self.only.iter().flat_map(HashMap::values).copied().collect(),
+            spellings: self.only.iter().flat_map(HashMap::values).flatten().copied().collect(),
             unsent_spellings: Mutex::default(),
             counts: Mutex::default(),
         });
@@ -158,16 +161,19 @@ impl Skip<'_> {
         let mut rows = filtered.open_query(name, &parameters).await?;
         while !rows.next_batch().await?.cells.is_empty() {}
 
-        let (mut not_returned, mut unknown, mut misspelt) = (Vec::new(), Vec::new(), Vec::new());
-        if let Some(unseen) = &recorder.unseen {
-            let (unseen, unsent) = (unseen.lock().await, recorder.unsent_spellings.lock().await);
-            not_returned.extend(unseen.keys());
-            misspelt
-                .extend(unseen.iter().filter(|(_, loose)| !self.anyway && unsent.contains(loose)).map(|(key, _)| *key));
-        }
+        let unseen = match &recorder.unseen {
+            Some(unseen) => std::mem::take(&mut *unseen.lock().await),
+            None => NamedKeys::new(),
+        };
+        let (not_returned, mut unknown) = (unseen.keys().copied().collect::<Vec<_>>(), Vec::new());
         for keys in not_returned.chunks(CHUNK_KEYS) {
             unknown.extend(decisions::unknown(pool, keys).await?);
         }
+        let unsent = std::mem::take(&mut *recorder.unsent_spellings.lock().await);
+        let resembling = unseen.iter().filter(|(_, loose)| loose.is_some_and(|loose| unsent.contains(&loose)));
+        let rounded = unknown.iter().filter(|key| unseen.get(key) == Some(&None));
+        let misspelt: Vec<_> =
+            resembling.map(|(key, _)| key).chain(rounded).filter(|_| !self.anyway).copied().collect();
         if !self.anyway && self.only.as_ref().is_some_and(|named| named.len() == unknown.len()) {
             return Err(SkipError::NoMatch);
         }
@@ -212,7 +218,8 @@ impl Recorder {
     async fn record_named(&self, offer: &RowOffer, unseen: &mut NamedKeys) -> Result<(), RowsError> {
         let (mut named, mut similar) = (Vec::new(), Vec::new());
         for (row, key_values) in offer.keys.iter().copied().zip(offer.digests.iter().copied()).zip(offer.words()) {
-            if unseen.remove(&row.0).is_some() {
+            let key_values: Vec<_> = key_values.into_iter().collect();
+            if unseen.remove(&row.0).or_else(|| unseen.remove(&self.without_hyphens(&key_values)?)).is_some() {
                 named.push(row);
             } else if let Some(loose) = self.spellings.get(&loose_spelling(&self.secret, key_values)) {
                 similar.push((row, *loose));
@@ -226,6 +233,14 @@ impl Recorder {
         }
         let (keys, digests): (Vec<_>, Vec<_>) = named.into_iter().unzip();
         if keys.is_empty() { Ok(()) } else { self.record(&keys, &digests).await }
+    }
+
+    /// The digest of a key as a bank quotes it, if it has a UUID.
+    fn without_hyphens(&self, key: &[&str]) -> Option<Uuid> {
+        let is_uuid = |value: &&str| value.len() == uuid::fmt::Hyphenated::LENGTH && Uuid::try_parse(value).is_ok();
+        let bare = |value: &&str| if is_uuid(value) { value.replace('-', "") } else { (*value).to_owned() };
+        let values: Vec<_> = key.iter().any(is_uuid).then(|| key.iter().map(bare).collect())?;
+        Some(self.secret.key(values.iter().map(String::as_str)))
     }
 
     /// Without `digests`, the rows' values are not known.

@@ -63,8 +63,8 @@ pub(super) enum AnswerCommand {
     Add(Box<AddAnswer>),
     /// Match an answer, or one part of it, to a job. This cannot be undone.
     ///
-    /// This has the same effect as an automatic match, so it can settle an unknown outcome. Requires the reconciler
-    /// role.
+    /// This has the same effect as an automatic match, so it can settle an unknown outcome. At a terminal, the
+    /// command shows that effect and asks first. Requires the reconciler role.
     #[command(
         after_help = "Example:\n  waybill answer tie 01a2b3c4 --job PAY-0612 --reason 'the bank has confirmed it' \
 --as ada@example.com\n\nExit code 0: matched; 3: no such answer, part or job; 4: refused, with the reason."
@@ -78,6 +78,9 @@ pub(super) enum AnswerCommand {
         /// The part's number, as `waybill answer show` lists it. Not needed if only one part is unmatched.
         #[arg(long, value_name = "N")]
         part: Option<u32>,
+        /// Show what the match would do, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
         /// How you verified this, for the audit log.
         #[arg(long, value_name = "WORDS", value_parser = words)]
         reason: String,
@@ -157,8 +160,15 @@ impl AnswerCommand {
             }
             Self::Show { target, cursor, by } => Box::pin(show(backend, target, cursor, &by, output)).await,
             Self::Add(add) => Box::pin(add.run(backend, output)).await,
-            Self::Tie { target: OneAnswer { answer, tenant }, job, part, reason, by } => {
-                let request = TieAnswer { answer, job, part, reason: Words(reason) };
+            Self::Tie { target: OneAnswer { answer, tenant }, job, part, dry_run, reason, by } => {
+                let request = TieAnswer { answer, job, part, reason: Words(reason), dry_run };
+                if !dry_run && output.require_terminal().is_ok() {
+                    let shown = backend.ask(&tenant, Some(&by), TieAnswer { dry_run: true, ..request.clone() }).await?;
+                    output.done(&shown, "")?;
+                    if !output.confirms("\nMatch the answer to this delivery?")? {
+                        return Ok(Ended::Refused);
+                    }
+                }
                 output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
             }
             Self::Dismiss { target: OneAnswer { answer, tenant }, and_earlier, reason, by } => {

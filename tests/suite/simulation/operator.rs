@@ -7,7 +7,7 @@ use anyhow::{Result, bail, ensure};
 use uuid::Uuid;
 use waybill_operations::explain::{AnswerKind, DeliveryState, Story};
 use waybill_operations::owed::attention;
-use waybill_operations::{Action, JobRef, OperationError, jobs, rows, verbs};
+use waybill_operations::{Action, JobRef, OperationError, jobs, rows};
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::attention::AttentionKind;
 use waybill_rules::ids::{DestinationId, TenantId};
@@ -108,7 +108,7 @@ impl World {
                 self.may_repeat = self.partner.keys().copied().collect();
             } else if wait != RowsWait::OtherReceiver && !self.partner.is_empty() {
                 let only =
-                    Some(self.partner.keys().copied().map(self.digests().await?).map(|key| (key, key)).collect());
+                    Some(self.partner.keys().copied().map(self.digests().await?).map(|key| (key, Some(key))).collect());
                 let skip = rows::SkipRequest {
                     query: None,
                     scope: BTreeMap::new(),
@@ -138,7 +138,7 @@ impl World {
 
     async fn follow_explanation(&mut self, id: Uuid) -> Result<()> {
         let job = JobRef { tenant: self.db.tenant, id };
-        let mut story = Box::pin(verbs::explain(&self.db.api, job)).await?;
+        let mut story = Box::pin(Story::read(&self.db.api, job)).await?;
         let Some(recommended) = story.recommended.take() else { return Ok(()) };
         self.steps.push(format!("  operator: {id}: {}", recommended.advice));
         match recommended.action {

@@ -156,7 +156,7 @@ impl Operation for DownloadAnswer {
 /// Match an answer, or one of its parts, to a job. This is final.
 ///
 /// This has the same effect as an automatic match, so it can settle an unknown outcome.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TieAnswer {
     /// The answer's id or id prefix.
@@ -166,6 +166,9 @@ pub struct TieAnswer {
     /// The number of the part. Optional if only one is not matched.
     pub part: Option<u32>,
     pub reason: Words,
+    /// Only say what the match would do.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -179,10 +182,16 @@ impl Operation for TieAnswer {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let job = with_own_file(&context.pool, context.job(&self.job).await?).await?;
-        let request =
-            TieRequest { answer: &self.answer, part: self.part, job, by: &context.caller.name, reason: &self.reason.0 };
+        let request = TieRequest {
+            answer: &self.answer,
+            part: self.part,
+            job,
+            by: &context.caller.name,
+            reason: &self.reason.0,
+            dry_run: self.dry_run,
+        };
         let (answer, sentence) = answers::tie(&context.pool, request).await?;
-        Ok(Done::new("Tied", sentence, DecidedAnswer { answer }))
+        Ok(Done::new(if self.dry_run { "DryRun" } else { "Tied" }, sentence, DecidedAnswer { answer }))
     }
 }
 

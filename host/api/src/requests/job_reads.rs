@@ -114,7 +114,7 @@ impl Operation for ExplainJob {
     const ROUTE: Route = Route::get("job.explain", "/jobs/{job}/explanation");
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        Box::pin(waybill_operations::verbs::explain(&context.pool, context.job(&self.job).await?)).await
+        Box::pin(Story::read(&context.pool, context.job(&self.job).await?)).await
     }
 }
 

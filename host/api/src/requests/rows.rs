@@ -182,7 +182,10 @@ impl Operation for SkipRows {
             self.query.as_deref(),
         )
         .await?;
-        let key_digests = self.key_file.as_ref().map(|text| rows::digests_in_file(&record, text)).transpose()?;
+        let key_digests = match &self.key_file {
+            Some(text) => Some(rows::digests_in_file(&context.pool, &record, text).await?),
+            None => None,
+        };
         Ok(Self { query: Some(record.query), key_file: None, key_digests, ..self })
     }
 
@@ -214,7 +217,7 @@ pub(crate) fn finish_skip(context: &Context, input: Value, answer: Value) -> Box
                 Some(&skipped.query),
             )
             .await?;
-            skipped.name_keys(&record, file)?;
+            skipped.name_keys(&context.pool, &record, file).await?;
         }
         done.sentence =
             skipped.in_words() + if skipped.dry_run { "" } else { rows::await_journal(&context.pool).await? };

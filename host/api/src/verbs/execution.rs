@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
-use waybill_operations::explain::{DeliveryState, Record};
-use waybill_operations::verbs::{self, wording};
+use waybill_operations::explain::{DeliveryState, Record, Story};
+use waybill_operations::verbs::wording;
 use waybill_operations::{Action, JobRef, Message, OperationError, command_line, jobs, words};
 use waybill_rules::verbs::{Obstacle, Plan, Step};
 use waybill_store::audit;
@@ -169,6 +169,6 @@ pub(super) async fn planned(
 ) -> Result<Plan> {
     match plan {
         Ok(plan) => Ok(plan),
-        Err(why) => Err(wording::refusal(why, &Box::pin(verbs::explain(&context.pool, (&record.job).into())).await?)),
+        Err(why) => Err(wording::refusal(why, &Box::pin(Story::read(&context.pool, (&record.job).into())).await?)),
     }
 }

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use uuid::Uuid;
-use waybill_operations::explain::{Reach, Record, Story};
+use waybill_operations::explain::{Reach, Record};
 use waybill_operations::owed::dismiss::OneDismissal;
 use waybill_operations::rows::Selection;
 use waybill_operations::{Message, OperationError, Refusal, RefusalKind, ids, jobs, rows};
@@ -107,7 +107,7 @@ impl GiveUp {
         let plan = execution::planned(context, &record, verbs::give_up(&facts, choice, self.anyway)).await?;
         let mut execution = self.carry_out(context, plan).await?;
         if execution.about.plan.has(Effect::CloseProblem) {
-            execution.lines.push(jobs::unexplained(Story::of(&record).standing.as_ref()).trim_start().to_owned());
+            execution.lines.push(jobs::unexplained(record.standing()).trim_start().to_owned());
         } else if execution.about.plan.has(Effect::WriteOff) && !self.dry_run {
             execution.lines.push(rows::await_journal(&context.pool).await?.trim_start().to_owned());
         }

@@ -89,7 +89,7 @@ impl Operation for Retry {
         let mut plan = execution::planned(context, &record, plan).await?;
         if let Some(selection) = &selection {
             let limits = "Single rows can be retried only while the partner's refusal of them awaits a decision.";
-            selection.require_covered(&plan, (&record.job).into(), limits)?;
+            selection.require_covered(&context.pool, &plan, (&record.job).into(), limits).await?;
         }
         plan.duplicates = rows::duplicates_in(&context.pool, &plan).await?;
         if self.has_statements() && !plan.steps.iter().any(|step| step.effect.creates_job()) {

@@ -34,7 +34,7 @@ impl GiveUp {
         jobs::require_not_in_recovery_mode(pool, &record.job).await?;
         let facts = record.facts_of_rows(pool, Reach::OpenPieces, Some(&selection.ids())).await?;
         let plan = verbs::write_off_rows(&facts);
-        selection.require_covered(&plan, (&record.job).into(), LIMITS)?;
+        selection.require_covered(pool, &plan, (&record.job).into(), LIMITS).await?;
         if facts.named.refusal == Some(Refusal::WholeFile) && !facts.named.rows.refused.is_empty() {
             let left = Box::pin(record.facts(pool, Reach::OpenPieces)).await?.at_stake();
             if (left.count, left.digest) == (plan.written_off.count, plan.written_off.digest) {

@@ -164,7 +164,7 @@ fn is_warning(receipt: Option<&DeliveryReceipt>, note: &String) -> bool {
 /// The headline while refused rows await a decision. That the file was delivered matters less then.
 fn refusal_of_rows(job: &JobSummary, partner: &str) -> Option<String> {
     let standing = job.standing.as_ref().filter(|one| one.needs_person && one.can_decide_by_row())?;
-    let open = standing.refused_rows.saturating_sub(standing.released_rows + standing.written_off_rows);
+    let open = standing.undecided_rows;
     let need = if open == 1 { "needs" } else { "need" };
     (open > 0).then(|| format!("{} that {partner} refused {need} a decision.", counted(open, "row")))
 }

@@ -102,7 +102,7 @@ impl Form {
             form method="post" action=(visit.link(&format!("/actions/{}", self.route.name), &[])) data-action data-on-opening[self.is_sent_on_opening] autocomplete="off" {
                 input type="hidden" name="known" value=(self.known);
                 div.fields { @if !self.consequence.is_empty() { p { (prose(visit, &self.consequence)) } } @for field in &self.fields { (field) }
-                    @if self.route.has_plan() && self.route.path_fields().all(|name| self.known.get(name).is_some()) { div.plan role="status" {} }
+                    @if self.route.has_preview() && self.route.path_fields().all(|name| self.known.get(name).is_some()) { div.plan role="status" {} }
                 }
                 div.answer role="status" {}
                 div.buttons {

@@ -2,6 +2,8 @@
 
 use uuid::Uuid;
 use waybill_rules::ids::{DestinationId, TenantId};
+use waybill_rules::job::model::Job;
+use waybill_rules::job::status::Status;
 use waybill_store::Pool;
 use waybill_store::answers::decisions::{self, DismissOutcome, Tie, TieOutcome};
 
@@ -20,13 +22,22 @@ pub struct TieRequest<'a> {
     pub job: JobRef,
     pub by: &'a str,
     pub reason: &'a str,
+    /// The match is made in a transaction that is rolled back, so it shows exactly what the real one would do.
+    pub dry_run: bool,
 }
 
 /// Matches an answer to a job. Returns the answer's id, and the consequences in sentences.
 pub async fn tie(pool: &Pool, request: TieRequest<'_>) -> Result<(Uuid, String), OperationError> {
-    let TieRequest { answer, part, job, by, reason } = request;
+    if !request.dry_run {
+        return match_to_job(pool, request).await;
+    }
+    Box::pin(pool.dry_run(async |dry| match_to_job(dry, request).await)).await?
+}
+
+async fn match_to_job(pool: &Pool, request: TieRequest<'_>) -> Result<(Uuid, String), OperationError> {
+    let TieRequest { answer, part, job, by, reason, dry_run } = request;
     let answer = find(pool, job.tenant, answer).await?.answer;
-    let key = jobs::find(pool, job).await?.delivery_key;
+    let Job { delivery_key: key, status, .. } = jobs::find(pool, job).await?;
     let part = part.map(|number| i32::try_from(number).unwrap_or(i32::MAX));
     let tie = Tie { tenant: job.tenant, answer, part, job: job.id, person: by, reason };
     let outcome =
@@ -36,7 +47,16 @@ pub async fn tie(pool: &Pool, request: TieRequest<'_>) -> Result<(Uuid, String),
             // The match is already committed, so a failure to read must not look like a refusal.
             let standing = Standings::read(pool, &[job.id]).await.ok().and_then(|standings| standings.of(job.id));
             let stands = standing.map_or("See the job's explanation for its status.".to_owned(), |one| sentences(&one));
-            return Ok((answer, format!("The answer is now matched to the delivery “{key}”. {stands}")));
+            let settles = if status == Status::OutcomeUnknown { ", and can settle its unknown outcome" } else { "" };
+            let text = if dry_run {
+                format!(
+                    "Nothing was changed. Matching the answer to the delivery “{key}” cannot be undone{settles}. That \
+                     delivery would then read: {stands}"
+                )
+            } else {
+                format!("The answer is now matched to the delivery “{key}”. {stands}")
+            };
+            return Ok((answer, text));
         }
         TieOutcome::NoSuchAnswer | TieOutcome::NoSuchJob => {
             return Err(OperationError::not_found("NotFound", Message::new("The answer or the job no longer exists.")));

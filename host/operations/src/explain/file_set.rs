@@ -45,7 +45,7 @@ pub(super) fn story(record: &Record) -> Story {
     if let Some(words) = story.to_the_partner.strip_prefix('"').filter(|_| record.conditions.resends.is_some()) {
         story.to_the_partner = format!("\"You got this delivery before. This is about the second copy: {words}");
     }
-    if let Some(awaited) = &record.member_in_the_way {
+    if let Some(awaited) = awaited_member(record) {
         let member = Story::of_own_file(awaited);
         story.notes = std::iter::once(member.headline).chain(member.notes).collect();
         story.notes.retain(|note| Some(note) != remark(&awaited.conditions).as_ref());
@@ -54,9 +54,13 @@ pub(super) fn story(record: &Record) -> Story {
             story.status = format!("{} {}", story.status, story.notes.join(" "));
         }
         story.next.splice(0..0, member.next.into_iter().filter(|step| !matches!(step.action, Some(Action::Cancel(_)))));
-        (story.recommended, story.dismissal, story.way_out) = (member.recommended, member.dismissal, member.way_out);
     }
     story
+}
+
+/// The member that the job of a set waits for, and whose notes and advice stand for the set's.
+pub(super) fn awaited_member(record: &Record) -> Option<&Record> {
+    record.member_in_the_way.as_deref().filter(|_| !(record.held || record.key_in_doubt() || record.is_purged()))
 }
 
 /// True if the job has failed in the middle of its set and its stored file is gone, as it is after a restore.

@@ -5,7 +5,8 @@
 //!
 //! The parts of an explanation:
 //!
-//! - `brief`: the headline and the recommended action
+//! - `brief`: the headline and its notes
+//! - `advice`: the one action to recommend
 //! - `receipt`, `sending`: the receipt of a delivered file, and where and when it was sent
 //! - `cause`, `error_text`, `api_words`: why a file was not delivered, from recorded errors or an API's message
 //! - `timeline`, `evidence`: a line for each event, including the partner's acknowledgments and checks of its server
@@ -35,6 +36,7 @@
 //! needs the evidence that completed the job, and "not delivered" needs its proof.
 
 pub(crate) mod adoption;
+mod advice;
 pub(crate) mod alert;
 mod api_words;
 mod brief;
@@ -71,7 +73,7 @@ mod verb_facts;
 
 use std::time::Duration;
 
-pub use brief::Recommendation;
+pub use advice::Recommendation;
 pub use cause::{cause, cause_without_values};
 pub(crate) use conditions::awaits_approval;
 pub(crate) use delivery::older_over_newer;
@@ -261,6 +263,11 @@ impl Record {
     /// The first thing that a queued job waits for.
     pub fn wait(&self) -> Option<&Wait> {
         self.waits.first().map(|(_, wait)| wait)
+    }
+
+    /// What all answers say of the file, or of the set.
+    pub const fn standing(&self) -> Option<&Standing> {
+        self.partner.standing.as_ref()
     }
 
     /// Everything that happened, in order.

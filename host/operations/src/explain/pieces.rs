@@ -3,6 +3,7 @@
 //! A run has no file, so its explanation is about its pieces. A piece is an ordinary job, except that its rows stay
 //! reserved for it when it fails.
 
+use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::pieces::{Pieces, RunStep, piece_key};
 use waybill_rules::policy::Conditions;
@@ -10,7 +11,7 @@ use waybill_store::owed::problems::FileState;
 use waybill_store::rows::of_job::FateOfRows;
 
 use super::step::Step;
-use super::{Recommendation, Record, Story, cause, rows};
+use super::{Record, Story, cause, rows};
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::message::Message;
@@ -110,32 +111,24 @@ pub(super) fn tell_run(record: &Record, mut story: Story) -> Story {
     ));
     if record.held {
         story.next.retain(|step| matches!(step.action, Some(Action::AcceptLoss)));
-        return Story { recommended: None, ..story };
+        return story;
     }
     story.to_the_partner = format!("\"{}\"", pieces.progress());
-    let (to_settle, is_owed) = (pieces.problems.first(), rows::owed::step(record).is_some());
     if job.status != Status::Failed {
         story.next.retain(|step| {
             matches!(step.action, Some(Action::EnableDestination { .. } | Action::ResumeDestination { .. }))
         });
-        story.recommended.take_if(|_| !is_owed && job.status != Status::Queued);
     }
     if !job.status.is_terminal() {
         let cancel = "Cancel the pieces that have not been sent. Their rows go into the next run.";
         story.next.push(Step::new(Action::Cancel(job.into()), cancel).into());
     }
-    if let Some(piece) = to_settle {
-        let advice = format!("Open {} to see what to do.", quoted(&piece.delivery_key, NAME));
-        let step = Step::new(Action::Explain(JobRef { tenant: job.tenant, id: piece.job }), &advice);
-        let (action, command) = (step.action.clone(), step.command());
-        story.recommended.get_or_insert(Recommendation {
-            advice,
-            action,
-            command,
-            request: None,
-            is_first_sending: false,
-        });
-        story.next.insert(0, step.into());
-    }
+    story.next.splice(0..0, step_to_first_problem(job, pieces).map(Into::into));
     story
+}
+
+pub(super) fn step_to_first_problem(run: &Job, pieces: &Pieces) -> Option<Step> {
+    let piece = pieces.problems.first()?;
+    let advice = format!("Open {} to see what to do.", quoted(&piece.delivery_key, NAME));
+    Some(Step::new(Action::Explain(JobRef { tenant: run.tenant, id: piece.job }), &advice))
 }

@@ -10,7 +10,7 @@ use crate::action::Action;
 use crate::words::{at, quoted};
 
 impl Story {
-    pub(crate) async fn add_requests(&mut self, pool: &Pool, record: &Record) -> Result<(), StoreError> {
+    pub(super) async fn add_requests(&mut self, pool: &Pool, record: &Record) -> Result<(), StoreError> {
         let jobs: Vec<_> = record.family.jobs().iter().map(|job| job.id).collect();
         let all = decisions::about(pool, &jobs).await?;
         self.last_decision = all.iter().rfind(|one| one.kind != DecisionKind::Checked).cloned();

@@ -1,13 +1,29 @@
 //! Assembles a job's explanation (`Story`) from everything that is recorded about it (`Record`).
 
+use waybill_store::Pool;
+
+use super::step::Step;
 use super::{
-    DeliveryReceipt, LooksInWords, Recommendation, Record, Story, brief, conditions, family, file_set, held, next,
+    DeliveryReceipt, LooksInWords, Record, Story, advice, brief, conditions, family, file_set, held, next,
     partly_accepted, pieces, purged, rows, status_text,
 };
+use crate::action::JobRef;
+use crate::error::OperationError;
+use crate::jobs;
 use crate::words::state;
 
 impl Story {
-    pub fn of(record: &Record) -> Self {
+    pub async fn read(pool: &Pool, job: JobRef) -> Result<Self, OperationError> {
+        let record = jobs::record(pool, job).await?;
+        let advice::Choice { recommended, way_out, dismissal, is_retry_blocked } =
+            advice::choose(pool, &record).await?;
+        let mut story = Self { recommended, dismissal, way_out, ..Self::without_advice(&record) };
+        story.next.retain(|step| !(is_retry_blocked && step.action.as_ref().is_some_and(advice::is_retry)));
+        story.add_requests(pool, &record).await?;
+        Ok(story)
+    }
+
+    pub(crate) fn without_advice(record: &Record) -> Self {
         let mut story = file_set::story(record);
         story.status = rows::notes(record, true).iter().fold(story.status, |text, note| text + " " + note);
         story.notes.extend(rows::notes(record, false));
@@ -16,39 +32,15 @@ impl Story {
 
     pub(super) fn of_own_file(record: &Record) -> Self {
         let (job, delivery) = (&record.job, record.delivery());
-        let (to_the_partner, mut next) = if record.purged_at.is_some() {
-            (purged::to_the_partner(job, &delivery), purged::steps(job, &delivery))
-        } else if record.held {
-            (held::to_the_partner(job), held::steps(job))
-        } else if record.key_in_doubt() {
-            (held::to_the_partner(job), held::steps_of_failed(record.family.original(job)))
+        let key = record.family.key(job);
+        let is_delivered = matches!(key.beside, family::Beside::Delivered | family::Beside::Found);
+        let to_the_partner = if record.purged_at.is_some() {
+            purged::to_the_partner(job, &delivery)
+        } else if record.held || record.key_in_doubt() || (record.may_have_been_replaced && !is_delivered) {
+            held::to_the_partner(job)
         } else {
-            let key = record.family.key(job);
-            let is_delivered = matches!(key.beside, family::Beside::Delivered | family::Beside::Found);
-            (
-                if record.may_have_been_replaced && !is_delivered {
-                    held::to_the_partner(job)
-                } else {
-                    record.with_sending(status_text::to_the_partner(job, key, &record.partner))
-                },
-                conditions::steps(
-                    job,
-                    &record.conditions,
-                    delivery.steps(
-                        job,
-                        &record.family,
-                        next::steps(job, &record.family, &record.partner, &record.queue_reason()),
-                    ),
-                ),
-            )
+            record.with_sending(status_text::to_the_partner(job, key, &record.partner))
         };
-        if let Some(changed) = record.changed_query.as_ref().filter(|_| !record.held) {
-            changed.offer_approval(job, &mut next);
-        }
-        rows::adjust_steps(record, &mut next);
-        if partly_accepted::job_in(&record.family).is_some() || record.partner.is_partly_accepted() {
-            partly_accepted::remove_repetitions(&mut next);
-        }
         let receipt = DeliveryReceipt::of(record);
         let (headline, notes) = brief::headline_and_notes(record, receipt.as_ref());
         Self {
@@ -58,10 +50,10 @@ impl Story {
             last_decision: None,
             check_result: None,
             time_zone: record.zone.name().to_owned(),
-            recommended: Recommendation::of(record, &next),
+            recommended: None,
             keyed_rows: record.rows.clone(),
-            dismissal: brief::dismissal(record),
-            way_out: brief::way_out(record),
+            dismissal: None,
+            way_out: None,
             receipt,
             state: state(job.status, job.failure_reason),
             timeline: record.timeline(),
@@ -71,7 +63,32 @@ impl Story {
             delivery,
             later_looks: record.partner.later_looks.filter(|_| record.purged_at.is_none()).map(LooksInWords::of),
             to_the_partner,
-            next: next.into_iter().map(Into::into).collect(),
+            next: record.steps().into_iter().map(Into::into).collect(),
         }
+    }
+}
+
+impl Record {
+    /// Every step that the state of the job's own file allows, the likeliest first.
+    pub(super) fn steps(&self) -> Vec<Step> {
+        let (job, delivery) = (&self.job, self.delivery());
+        let mut steps = if self.purged_at.is_some() {
+            purged::steps(job, &delivery)
+        } else if self.held {
+            held::steps(job)
+        } else if self.key_in_doubt() {
+            held::steps_of_failed(self.family.original(job))
+        } else {
+            let own = next::steps(job, &self.family, &self.partner, &self.queue_reason());
+            conditions::steps(job, &self.conditions, delivery.steps(job, &self.family, own))
+        };
+        if let Some(changed) = self.changed_query.as_ref().filter(|_| !self.held) {
+            changed.offer_approval(job, &mut steps);
+        }
+        rows::adjust_steps(self, &mut steps);
+        if partly_accepted::job_in(&self.family).is_some() || self.partner.is_partly_accepted() {
+            partly_accepted::remove_repetitions(&mut steps);
+        }
+        steps
     }
 }

@@ -17,7 +17,8 @@ pub async fn receipt(pool: &Pool, job: JobRef) -> Result<DeliveryReceipt, Operat
         found = record(pool, JobRef { id: deciding, ..job }).await?;
     }
     DeliveryReceipt::of(&found).ok_or_else(|| {
-        let text = format!("There is no receipt, because no delivery is recorded. {}", Story::of(&found).headline);
+        let text =
+            format!("There is no receipt, because no delivery is recorded. {}", Story::without_advice(&found).headline);
         OperationError::conflict("NoReceipt", Message::new(text).see(Action::Explain(job)))
     })
 }

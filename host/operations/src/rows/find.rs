@@ -1,11 +1,10 @@
 //! Finds rows by their key, label or another column, and reports the status of each.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_rules::answers::identifiers::with_hyphens;
 use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::shown;
 use waybill_source::{RowLabel, RowSecret};
@@ -100,10 +99,10 @@ pub async fn find(pool: &Pool, wanted: &RowSearch<'_>) -> Result<Vec<FoundRow>, 
     let mut all = records::of_tenant(pool, TenantId(wanted.tenant), wanted.destination).await?;
     all.retain(|record| wanted.query.is_none_or(|query| record.query == query));
     let columns = search::columns(pool, &all.iter().map(|record| record.id).collect::<Vec<_>>()).await?;
-    let mut candidates = by_key(&all, wanted.words);
-    let has_fitted = !candidates.is_empty();
+    let mut candidates = by_key(pool, &all, wanted.words).await?;
+    let typed: Vec<_> = candidates.iter().filter_map(|one| one.key.clone()).take(1).collect();
     let ids: Vec<_> = candidates.iter().map(|one| one.id).collect();
-    let known: BTreeSet<_> = search::by_ledger(pool, &ids).await?.into_iter().flat_map(|rows| rows.keys).collect();
+    let known = keys::known(pool, &ids).await?;
     candidates.retain(|one| known.contains(&one.id));
     for other in by_other_names(pool, &all, &columns, &wanted.words.join(" ")).await? {
         if candidates.iter().all(|known| known.id != other.id) {
@@ -121,22 +120,26 @@ pub async fn find(pool: &Pool, wanted: &RowSearch<'_>) -> Result<Vec<FoundRow>, 
     for candidate in candidates.into_iter().take(MOST_FOUND) {
         found.extend(Box::pin(describe(pool, candidate)).await?);
     }
-    if found.is_empty() { Err(not_found(&all, &columns, has_fitted)) } else { Ok(found) }
+    if found.is_empty() {
+        return Err(not_found(&all, &columns, !typed.is_empty(), &keys::suggestion(pool, &all, &typed).await?));
+    }
+    Ok(found)
 }
 
-fn by_key<'a>(records: &'a [Record], words: &[String]) -> Vec<Candidate<'a>> {
-    // A bank quotes a UUID without its hyphens.
-    let whole: Vec<_> = words.iter().map(|word| with_hyphens(word).unwrap_or_else(|| word.clone())).collect();
-    let spellings = [Some(words), (whole != words).then_some(&whole[..])].into_iter().flatten();
-    let fitting =
-        spellings.flat_map(|words| records.iter().filter_map(|one| Some((one, keys::typed(&one.row_key, words)?))));
-    let candidate = |(record, key): (&'a Record, Key)| {
-        let values: Vec<_> =
-            record.row_key.iter().zip(&key).map(|(column, value)| format!("{column}={value}")).collect();
-        let id = keys::digests(record, std::slice::from_ref(&key)).pop()?;
-        Some(Candidate { record, id, name: values.join(", "), key: Some(key) })
-    };
-    fitting.filter_map(candidate).collect()
+async fn by_key<'a>(
+    pool: &Pool,
+    records: &'a [Record],
+    words: &[String],
+) -> Result<Vec<Candidate<'a>>, OperationError> {
+    let mut candidates = Vec::new();
+    for record in records {
+        for (key, id) in keys::resolve(pool, record, Vec::from_iter(keys::typed(&record.row_key, words))).await? {
+            let values: Vec<_> =
+                record.row_key.iter().zip(&key).map(|(column, value)| format!("{column}={value}")).collect();
+            candidates.push(Candidate { record, id, name: values.join(", "), key: Some(key) });
+        }
+    }
+    Ok(candidates)
 }
 
 /// The rows that have this text as a label, or in a column of `find_by`.
@@ -243,7 +246,7 @@ fn unsent(subject: &str, facts: &RowFacts) -> String {
 }
 
 /// Says what a search can find, and since when.
-fn not_found(records: &[Record], columns: &[SearchColumn], has_fitted: bool) -> OperationError {
+fn not_found(records: &[Record], columns: &[SearchColumn], has_fitted: bool, suggestion: &str) -> OperationError {
     if records.is_empty() {
         let text = "No matching query has a row_key, so there is no ledger to search.";
         return OperationError::not_found("NoRowKey", Message::new(text));
@@ -267,7 +270,7 @@ fn not_found(records: &[Record], columns: &[SearchColumn], has_fitted: bool) -> 
         (true, false) => format!("{SPELLING} To find rows by another column, list it under the query's `find_by`."),
     };
     let text = format!(
-        "The ledger has no such row. Rows can be found by {}. {advice}",
+        "The ledger has no such row.{suggestion} Rows can be found by {}. {advice}",
         keys::some_of(listed.collect::<Vec<_>>().into_iter())
     );
     OperationError::not_found("NoSuchRow", Message::new(text))

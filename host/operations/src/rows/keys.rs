@@ -1,37 +1,134 @@
-//! The keys of rows, as people type them and save them in files.
+//! Finds the rows that a person names by their keys. Every command reads keys through this file.
+//!
+//! A key counts as it is spelled. Two other spellings count if the ledger has only the row that they mean: a UUID
+//! without its hyphens, as banks quote it, and a value behind the apostrophe of Waybill's own tables. Any other
+//! spelling gives at most a suggestion.
 
-use ::csv::{ReaderBuilder, StringRecord, Trim};
+use std::collections::HashSet;
+
 use uuid::Uuid;
 use waybill_rows::{NamedKeys, loose_spelling};
+use waybill_rules::answers::identifiers::{likely_spellings, with_hyphens};
 use waybill_source::RowSecret;
 use waybill_store::rows::records::Record;
+use waybill_store::rows::search;
+use waybill_store::{Pool, StoreError};
 
+use super::key_file;
+use crate::csv::without_apostrophe;
 use crate::error::OperationError;
 use crate::words::{counted, grouped};
 
-/// One request names at most this many rows, in a file of at most this size.
+/// One request names at most this many rows.
 pub const MOST_KEYS: usize = 200_000;
-pub const MOST_KEY_BYTES: usize = 8 << 20;
-
-const SEPARATORS: [u8; 4] = *b",;\t|";
-/// No key has this character, so a whole line is one value.
-const NO_SEPARATOR: u8 = 0;
+/// A message names at most this many keys.
+const MOST_NAMED: usize = 10;
+const CHUNK_KEYS: usize = 10_000;
+/// A spreadsheet keeps this many digits of a number.
+const EXACT_DIGITS: usize = 15;
 
 pub(crate) const SPELLING: &str = "Enter keys exactly as the query returns them, with the same case and leading zeros.";
 
 /// The values of a key, in the order of `row_key`.
 pub(super) type Key = Vec<String>;
 
-pub(super) fn digests(record: &Record, keys: &[Key]) -> Vec<Uuid> {
+/// A key as a person has spelled it, and the id of the row that it means in one ledger.
+pub(crate) type NamedRow = (Key, Uuid);
+
+pub(super) fn id_of(secret: &RowSecret, key: &[String]) -> Uuid {
+    secret.key(key.iter().map(String::as_str))
+}
+
+/// Those of these ids that a ledger has.
+pub(super) async fn known(pool: &Pool, ids: &[Uuid]) -> Result<HashSet<Uuid>, StoreError> {
+    let mut known = HashSet::new();
+    for chunk in ids.chunks(CHUNK_KEYS) {
+        known.extend(search::by_ledger(pool, chunk).await?.into_iter().flat_map(|rows| rows.keys));
+    }
+    Ok(known)
+}
+
+/// Finds the row of each key in one ledger. A key that the ledger lacks gets the id of its exact spelling.
+pub(super) async fn resolve(pool: &Pool, record: &Record, keys: Vec<Key>) -> Result<Vec<NamedRow>, StoreError> {
     let secret = RowSecret::new(&record.secret.0);
-    keys.iter().map(|key| secret.key(key.iter().map(String::as_str))).collect()
+    let plain = |value: &String| {
+        let value = without_apostrophe(value).unwrap_or(value);
+        with_hyphens(value).unwrap_or_else(|| value.to_owned())
+    };
+    let spelled = keys.into_iter().map(|key| {
+        let other: Key = key.iter().map(plain).collect();
+        (id_of(&secret, &key), (other != key).then(|| id_of(&secret, &other)), key)
+    });
+    let spelled: Vec<_> = spelled.collect();
+    let both: Vec<_> = spelled.iter().filter_map(|(exact, other, _)| Some([*exact, (*other)?])).flatten().collect();
+    let known = known(pool, &both).await?;
+    let meant = |exact, other: Option<Uuid>| other.filter(|id| known.contains(id) && !known.contains(&exact));
+    Ok(spelled.into_iter().map(|(exact, other, key)| (key, meant(exact, other).unwrap_or(exact))).collect())
+}
+
+/// The keys that were typed, and then those of the file.
+pub(super) fn read(row_key: &[String], words: &[String], file: Option<&str>) -> Result<Vec<Key>, OperationError> {
+    let mut keys = all_typed(row_key, words)?;
+    keys.extend(file.map(|text| key_file::read(row_key, text)).transpose()?.into_iter().flatten());
+    require_few_enough(keys.len())?;
+    Ok(keys)
+}
+
+/// The rows whose keys were typed or given in a file, each once.
+pub(crate) async fn named_rows(
+    pool: &Pool,
+    record: &Record,
+    words: &[String],
+    file: Option<&str>,
+) -> Result<Vec<NamedRow>, OperationError> {
+    let (mut rows, mut seen) = (resolve(pool, record, read(&record.row_key, words, file)?).await?, HashSet::new());
+    rows.retain(|(_, id)| seen.insert(*id));
+    Ok(rows)
 }
 
 /// The digests of the keys in a file.
-pub fn digests_in_file(record: &Record, text: &str) -> Result<NamedKeys, OperationError> {
-    let (keys, secret) = (in_file(&record.row_key, text)?, RowSecret::new(&record.secret.0));
-    let loose = keys.iter().map(|key| loose_spelling(&secret, key.iter().map(String::as_str)));
-    Ok(digests(record, &keys).into_iter().zip(loose).collect())
+pub async fn digests_in_file(pool: &Pool, record: &Record, text: &str) -> Result<NamedKeys, OperationError> {
+    let (rows, secret) = (named_rows(pool, record, &[], Some(text)).await?, RowSecret::new(&record.secret.0));
+    // A single long number can end in zeros by chance, but not all of them.
+    let mut long = rows.iter().flat_map(|(key, _)| key).filter_map(|value| inexact_digits(value));
+    let has_lost_digits = long.all(|rest| rest.bytes().all(|byte| byte == b'0'));
+    let is_rounded = |value: &String| has_exponent(value) || (has_lost_digits && inexact_digits(value).is_some());
+    let loose =
+        |key: &Key| (!key.iter().any(is_rounded)).then(|| loose_spelling(&secret, key.iter().map(String::as_str)));
+    Ok(rows.iter().map(|(key, id)| (*id, loose(key))).collect())
+}
+
+/// True of a number such as `1,23457E+18`.
+fn has_exponent(value: &str) -> bool {
+    value.to_uppercase().contains("E+") && value.trim().replace(',', ".").parse::<f64>().is_ok()
+}
+
+/// The digits of a long number that a spreadsheet replaces with zeros.
+fn inexact_digits(value: &str) -> Option<&str> {
+    let is_number = value.bytes().all(|byte| byte.is_ascii_digit());
+    value.get(EXACT_DIGITS..).filter(|rest| is_number && !rest.is_empty())
+}
+
+/// A question such as ` Did you mean “000417”?`, if a ledger has keys that resemble these unknown ones. Otherwise it is
+/// empty.
+pub(super) async fn suggestion(pool: &Pool, records: &[Record], unknown: &[Key]) -> Result<String, StoreError> {
+    let mut likely = Vec::new();
+    for key in unknown.iter().take(MOST_NAMED) {
+        for (place, value) in key.iter().enumerate() {
+            // Someone may also have written several keys into one value.
+            let listed = value.split([',', ';']).take(MOST_NAMED).map(|part| part.trim().to_owned());
+            for spelling in likely_spellings(value).into_iter().chain(listed) {
+                let mut other = key.clone();
+                other.splice(place..=place, [spelling]);
+                likely.extend(records.iter().map(|one| (id_of(&RowSecret::new(&one.secret.0), &other), other.clone())));
+            }
+        }
+    }
+    let known = known(pool, &likely.iter().map(|(id, _)| *id).collect::<Vec<_>>()).await?;
+    let mut meant: Vec<_> = likely.into_iter().filter(|(id, _)| known.contains(id)).map(|(_, key)| key).collect();
+    meant.sort();
+    meant.dedup();
+    Ok(if meant.is_empty() { String::new() } else { format!(" Did you mean {}?", quoted(&meant)) })
 }
 
 /// The first few of these keys, in quotation marks.
@@ -40,24 +137,9 @@ pub(super) fn quoted(keys: &[Key]) -> String {
 }
 
 pub(super) fn some_of(all: impl ExactSizeIterator<Item = String>) -> String {
-    const MOST_NAMED: usize = 10;
     let more = all.len().saturating_sub(MOST_NAMED);
     let named = all.take(MOST_NAMED).collect::<Vec<_>>().join(", ");
     if more == 0 { named } else { format!("{named} and {}", counted(more as u64, "other")) }
-}
-
-/// The keys that were typed or given in a file, sorted and without duplicates, with their digests.
-pub(crate) fn named_rows(
-    record: &Record,
-    words: &[String],
-    file: Option<&str>,
-) -> Result<Vec<(Key, Uuid)>, OperationError> {
-    let mut keys = all_typed(&record.row_key, words)?;
-    keys.extend(file.map(|text| in_file(&record.row_key, text)).transpose()?.into_iter().flatten());
-    keys.sort();
-    keys.dedup();
-    let digests = digests(record, &keys);
-    Ok(keys.into_iter().zip(digests).collect())
 }
 
 /// Reads one word for each column: the values in their order, or each as `column=value` in any order.
@@ -70,7 +152,7 @@ pub(super) fn typed(row_key: &[String], words: &[String]) -> Option<Key> {
 }
 
 /// Reads the words as one key after another.
-pub(super) fn all_typed(row_key: &[String], words: &[String]) -> Result<Vec<Key>, OperationError> {
+fn all_typed(row_key: &[String], words: &[String]) -> Result<Vec<Key>, OperationError> {
     require_few_enough(words.len() / row_key.len().max(1))?;
     let keys: Option<_> = words.chunks(row_key.len().max(1)).map(|words| typed(row_key, words)).collect();
     keys.ok_or_else(|| {
@@ -78,7 +160,7 @@ pub(super) fn all_typed(row_key: &[String], words: &[String]) -> Result<Vec<Key>
     })
 }
 
-pub(super) fn require_few_enough(keys: usize) -> Result<(), OperationError> {
+fn require_few_enough(keys: usize) -> Result<(), OperationError> {
     if keys <= MOST_KEYS {
         return Ok(());
     }
@@ -86,80 +168,4 @@ pub(super) fn require_few_enough(keys: usize) -> Result<(), OperationError> {
         "the request names more than {} keys, so split it; nothing was done",
         grouped(MOST_KEYS as u64)
     )))
-}
-
-/// Reads one key from each line. If the first line names the key's columns, the file may have other columns too.
-pub(super) fn in_file(row_key: &[String], text: &str) -> Result<Vec<Key>, OperationError> {
-    let refuse = |why: String| OperationError::invalid(format!("the list of keys {why}; nothing was done"));
-    if text.len() > MOST_KEY_BYTES {
-        return Err(refuse(format!("has more than {} MiB, so split it", MOST_KEY_BYTES >> 20)));
-    }
-    let text = text.trim_start_matches('\u{feff}');
-    // In a file that uses quotes, the quotes decide which blanks belong to a value.
-    let trim = if text.contains('"') { Trim::None } else { Trim::All };
-    let lines = |separator| {
-        let mut reader = ReaderBuilder::new();
-        reader.has_headers(false).flexible(true).delimiter(separator).trim(trim);
-        let is_blank = |line: &StringRecord| line.iter().all(|value| value.trim().is_empty());
-        reader.from_reader(text.as_bytes()).into_records().filter(move |line| !line.as_ref().is_ok_and(is_blank))
-    };
-    let first = |separator| lines(separator).next().and_then(Result::ok).unwrap_or_default();
-    let with_header = SEPARATORS.into_iter().find_map(|separator| {
-        let header = first(separator);
-        let place = |column: &String| header.iter().position(|name| name.trim().eq_ignore_ascii_case(column));
-        Some((separator, row_key.iter().map(place).collect::<Option<Vec<_>>>()?, header.len()))
-    });
-    let has_header = with_header.is_some();
-    // Without a header, whole lines of a table would be mistaken for keys. A key that contains a separator needs a
-    // header.
-    let is_table =
-        |separator| lines(separator).take(20).filter(|line| line.as_ref().is_ok_and(|line| line.len() > 1)).count() > 1;
-    if !has_header && row_key.len() == 1 && SEPARATORS.into_iter().any(is_table) {
-        let line = crate::words::bounded(text.trim_start().lines().next().unwrap_or_default(), 80);
-        return Err(refuse(format!(
-            "has several columns, and its first line (“{line}”) does not name the key's column; add a header line \
-             that calls that column {}",
-            row_key.join(", ")
-        )));
-    }
-    let (separator, places, width) = with_header.unwrap_or_else(|| {
-        let fitting = SEPARATORS.into_iter().find(|one| row_key.len() > 1 && first(*one).len() == row_key.len());
-        (fitting.unwrap_or(NO_SEPARATOR), (0..row_key.len()).collect(), row_key.len())
-    });
-    let mut keys = Vec::new();
-    for line in lines(separator).skip(has_header.into()) {
-        let line = line.map_err(|error| refuse(format!("is not CSV ({error})")))?;
-        if line.len() != width {
-            return Err(refuse(format!(
-                "has {} in its row {}, where {width} are expected (a key is {})",
-                counted(line.len() as u64, "value"),
-                keys.len() + 1,
-                row_key.join(", ")
-            )));
-        }
-        if keys.len() == MOST_KEYS {
-            return Err(refuse(format!("has more than {} keys, so split it", grouped(MOST_KEYS as u64))));
-        }
-        keys.push(places.iter().filter_map(|place| line.get(*place)).map(str::to_owned).collect());
-    }
-    if keys.is_empty() { Err(refuse("is empty".to_owned())) } else { Ok(keys) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn read(row_key: &str, text: &str) -> Option<String> {
-        let row_key: Vec<_> = row_key.split(' ').map(str::to_owned).collect();
-        Some(in_file(&row_key, text).ok()?.iter().map(|key| key.join("+")).collect::<Vec<_>>().join("/"))
-    }
-
-    #[test]
-    fn files_are_read_as_people_save_them() {
-        assert_eq!(read("id", "\u{feff}007 \r\n\r\nSmith, J\r\n").unwrap(), "007/Smith, J");
-        assert_eq!(read("id", "amount;ID\n1,50;7\n").unwrap(), "7");
-        assert_eq!(read("a b", "1\t2\n3\t\n").unwrap(), "1+2/3+");
-        assert_eq!(read("a b", "b,a\n\"x, \",1").unwrap(), "1+x, ");
-        assert_eq!((read("a b", "1,2\n3"), read("id", "id\n")), (None, None));
-    }
 }

@@ -22,17 +22,14 @@ pub async fn look_up(
     key_file: Option<&str>,
 ) -> Result<Vec<LookedUpRow>, OperationError> {
     let record = record_in_force(pool, tenant, destination, query).await?;
-    let mut named = keys::all_typed(&record.row_key, typed)?;
-    if let Some(text) = key_file {
-        named.extend(keys::in_file(&record.row_key, text)?);
-    }
+    let named = keys::read(&record.row_key, typed, key_file)?;
     if !(1..=MOST_KEYS).contains(&named.len()) {
         return Err(OperationError::invalid(format!(
             "name between 1 and {} keys in one request",
             grouped(MOST_KEYS as u64)
         )));
     }
-    let digests = keys::digests(&record, &named);
+    let (named, digests): (Vec<_>, Vec<_>) = keys::resolve(pool, &record, named).await?.into_iter().unzip();
     let found = owed::look_up(pool, &digests).await?;
     let jobs: Vec<_> = found.iter().filter_map(|row| row.job).collect();
     let unmatched = UnmatchedRecords::read(pool, &jobs, &digests).await?;

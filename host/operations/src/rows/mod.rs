@@ -5,6 +5,7 @@
 mod balance;
 mod find;
 mod history;
+mod key_file;
 mod keys;
 mod look_up;
 mod missed;
@@ -20,7 +21,8 @@ mod story;
 pub use balance::{BalancedRows, Balancer, balance};
 pub use find::{FoundRow, MOST_FOUND, RowSearch, find};
 pub use history::{RowEvent, RowState};
-pub use keys::{MOST_KEY_BYTES, MOST_KEYS, digests_in_file};
+pub use key_file::MOST_KEY_BYTES;
+pub use keys::{MOST_KEYS, digests_in_file};
 pub(crate) use keys::{SPELLING, named_rows};
 pub use look_up::look_up;
 pub use missed::{MissedRows, decide_balanced};

@@ -4,9 +4,10 @@ use uuid::Uuid;
 use waybill_rows::RowValues;
 use waybill_rules::answers::codes::without_code;
 use waybill_rules::answers::mentions::MENTIONED;
-use waybill_store::answers::read::{RowVerdict, VerdictSubject};
+use waybill_store::answers::read::RowVerdict;
 use waybill_store::rows::search::InvalidRow;
 
+use super::key_file;
 use super::problems::ProblemRows;
 use crate::answers::verdict_in_words;
 use crate::csv;
@@ -44,7 +45,7 @@ pub struct ProblemLine {
 }
 
 impl ProblemLine {
-    fn refused(row: &RowVerdict) -> Self {
+    fn refused(row: &RowVerdict, rows: &ProblemRows) -> Self {
         let (name, status) = verdict_in_words(row);
         let (code, meaning) = row.reason_code.clone().map_or_else(
             || (if row.code == MENTIONED { String::new() } else { row.code.clone() }, String::new()),
@@ -52,11 +53,7 @@ impl ProblemLine {
         );
         Self {
             id: row.id,
-            key: row
-                .row_key
-                .clone()
-                .or(row.key.clone().filter(|_| row.about == VerdictSubject::Row))
-                .unwrap_or_default(),
+            key: row.id.and_then(|id| rows.keys.get(&id)).cloned().unwrap_or_default(),
             name,
             amount: row.amount.clone().zip(row.currency.clone()),
             status,
@@ -129,8 +126,12 @@ impl ProblemTable {
                 }
             }
         }
-        let mut lines: Vec<_> =
-            rows.items.iter().map(ProblemLine::refused).chain(rows.invalid.iter().map(ProblemLine::invalid)).collect();
+        let mut lines: Vec<_> = rows
+            .items
+            .iter()
+            .map(|row| ProblemLine::refused(row, rows))
+            .chain(rows.invalid.iter().map(ProblemLine::invalid))
+            .collect();
         for line in &mut lines {
             line.values = vec![String::new(); columns.len()];
             let found = line.id.and_then(|id| rows.values.iter().find_map(|from| Some((from, from.rows.get(&id)?))));
@@ -161,14 +162,18 @@ impl ProblemTable {
 
     pub fn csv(&self) -> String {
         const FIRST: [&str; 8] = ["Row", "Amount", "Currency", "Status", "Code", "Meaning", "Reason", "Values"];
-        let columns: Vec<_> = self.columns.iter().map(|name| csv::field(name)).collect();
+        // `--keys` reads the last columns, because the first one can have the partner's label or a line number.
+        let key_length = self.lines.iter().map(|line| line.key.len()).max().unwrap_or_default().max(1);
+        let columns: Vec<_> =
+            self.columns.iter().map(|name| csv::field(name)).chain((0..key_length).map(key_file::heading)).collect();
         let headers: Vec<_> = FIRST.into_iter().chain(columns.iter().map(String::as_str)).collect();
         let fields = |line: &ProblemLine| {
             let (amount, currency) = line.amount.clone().unwrap_or_default();
             let texts = [&currency, &line.status, &line.code, &line.meaning, &line.reason].map(String::as_str);
             let texts =
                 texts.into_iter().chain([line.origin_of_values()]).chain(line.values.iter().map(String::as_str));
-            [csv::field(&line.name), amount].into_iter().chain(texts.map(csv::field)).collect()
+            let key = (0..key_length).map(|place| line.key.get(place).map_or("", String::as_str));
+            [csv::field(&line.name), amount].into_iter().chain(texts.chain(key).map(csv::field)).collect()
         };
         csv::document(&headers, self.lines.iter().map(fields))
     }

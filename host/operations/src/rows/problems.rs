@@ -1,6 +1,6 @@
 //! Reads the refused and invalid rows of a delivery, with their values.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -13,13 +13,15 @@ use waybill_rules::ids::{DestinationId, JobId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::rows::RowRules;
 use waybill_rules::verbs::{Effect, Plan, Step};
+use waybill_source::RowSecret;
 use waybill_store::answers::read::{self, RowVerdict};
 use waybill_store::answers::summaries::Standing;
-use waybill_store::rows::records;
+use waybill_store::rows::records::{self, Record};
 use waybill_store::rows::search::{self, InvalidRow};
 use waybill_store::{self as store, Pool};
 use waybill_uploads::Uploads;
 
+use super::keys::{Key, id_of};
 use crate::action::JobRef;
 use crate::error::OperationError;
 use crate::jobs::{self, kept};
@@ -38,6 +40,9 @@ pub struct ProblemRows {
     /// The values of these rows, as far as they were kept for an approver. `row.values` reads others from the source.
     #[serde(default)]
     pub values: Vec<RowValues>,
+    /// The values of each row's key, by the row's id, if the partner has quoted them or a balance has found them.
+    #[serde(default)]
+    pub keys: BTreeMap<Uuid, Vec<String>>,
     #[serde(default)]
     pub destination: Uuid,
 }
@@ -60,14 +65,17 @@ impl ProblemRows {
                 standings.of_file_in(JobId(job.id), row.job).is_some_and(Standing::can_decide_by_row);
         }
         let invalid = if skip == 0 { search::invalid_rows(pool, job.id).await? } else { Vec::new() };
-        let values = kept_values(pool, uploads, &job, &items.iter().filter_map(|row| row.id).collect()).await?;
-        Ok(Self { items, next, invalid, values, destination: job.destination })
+        let records = records::of_tenant(pool, TenantId(job.tenant), Some(job.destination)).await?;
+        let wanted = items.iter().filter_map(|row| row.id).collect();
+        let (values, keys) = (kept_values(pool, uploads, &job, &records, &wanted).await?, true_keys(&records, &items));
+        Ok(Self { items, next, invalid, values, keys, destination: job.destination })
     }
 
     /// Adds the next page.
     pub fn append(&mut self, more: Self) {
         self.items.extend(more.items);
         self.values.extend(more.values);
+        self.keys.extend(more.keys);
         self.next = more.next;
     }
 
@@ -86,10 +94,21 @@ async fn verdicts(pool: &Pool, files: &[Uuid], skip: u32, most: u16) -> Result<V
     Ok(rows)
 }
 
+/// The partner's words for a row can be a label or a line number. They are its key only if they give the row's id.
+fn true_keys(records: &[Record], rows: &[RowVerdict]) -> BTreeMap<Uuid, Key> {
+    let secrets: Vec<_> = records.iter().map(|record| RowSecret::new(&record.secret.0)).collect();
+    let key_of = |row: &RowVerdict| {
+        let (id, mut words) = (row.id?, row.row_key.iter().chain(&row.key));
+        Some((id, words.find(|words| secrets.iter().any(|secret| id_of(secret, words) == id))?.clone()))
+    };
+    rows.iter().filter_map(key_of).collect()
+}
+
 async fn kept_values(
     pool: &Pool,
     uploads: &Uploads,
     job: &Job,
+    records: &[Record],
     wanted: &HashSet<Uuid>,
 ) -> Result<Vec<RowValues>, OperationError> {
     if wanted.is_empty() {
@@ -99,9 +118,9 @@ async fn kept_values(
     let terms = store::registered_terms(pool, TenantId(job.tenant), DestinationId(job.destination)).await?;
     let rules = terms.map(|terms| RowRules::from_stored(&terms.rules)).transpose()?.unwrap_or_default();
     let mut all = Vec::new();
-    for record in records::of_tenant(pool, TenantId(job.tenant), Some(job.destination)).await? {
+    for record in records {
         let own = tables.iter().filter(|table| table.query == record.query);
-        all.extend(own.map(|table| RowValues::kept(&record, rules.queries.get(&record.query), table, wanted)));
+        all.extend(own.map(|table| RowValues::kept(record, rules.queries.get(&record.query), table, wanted)));
     }
     all.retain(|values| !values.rows.is_empty());
     Ok(all)

@@ -8,7 +8,7 @@ use uuid::Uuid;
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_store::Pool;
 use waybill_store::rows::decisions;
-use waybill_store::rows::records::{self, Fate, JobWithRow, Record};
+use waybill_store::rows::records::{self, Fate, JobWithRow};
 
 use super::keys::{self, Key, SPELLING, some_of};
 use super::records::{active_ledgers_of, record_in_force};
@@ -82,7 +82,7 @@ impl ReleasedRows {
 pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<ReleasedRows, OperationError> {
     let ReleaseRequest { tenant, destination, query, job, .. } = request;
     let mut answer = ReleasedRows { destination, dry_run: request.decision.is_none(), ..ReleasedRows::default() };
-    let mut plan = Vec::new();
+    let (mut plan, mut suggestion) = (Vec::new(), String::new());
     let names_no_keys = request.keys.is_empty() && request.key_file.is_none();
     if request.only_refused {
         let Some(id) = job.filter(|_| names_no_keys && query.is_none()) else {
@@ -128,12 +128,14 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
         }
         (None, false) => {
             let record = record_in_force(pool, TenantId(tenant), DestinationId(destination), query).await?;
-            let (named, digests) = named_keys(&record, &request)?;
+            let (named, digests): (Vec<_>, Vec<_>) =
+                keys::named_rows(pool, &record, request.keys, request.key_file).await?.into_iter().unzip();
             let mut withheld = withheld(pool, tenant, &[], &digests, &mut answer).await?;
             withheld.extend(decisions::rows_awaiting_decision(pool, &digests).await?);
             let others = named.into_iter().zip(digests).filter(|(_, digest)| !withheld.contains(digest));
             answer.not_withheld = others.map(|(key, _)| key).collect();
             plan.push((record.id, withheld));
+            suggestion = keys::suggestion(pool, &[record], &answer.not_withheld).await?;
         }
         _ => {
             return Err(OperationError::invalid("specify either the row keys or the job that sent the rows"));
@@ -145,7 +147,7 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
             Some(_) => "No rows count as sent by this job. Its file was empty or did not arrive, or its rows are \
                  already marked."
                 .to_owned(),
-            None => not_withheld(&answer.not_withheld),
+            None => not_withheld(&answer.not_withheld) + &suggestion,
         };
         return Err(OperationError::not_found(
             "NoSuchRow",
@@ -166,16 +168,6 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
         }
     }
     Ok(answer)
-}
-
-fn named_keys(record: &Record, request: &ReleaseRequest<'_>) -> Result<(Vec<Key>, Vec<Uuid>), OperationError> {
-    let mut named = keys::all_typed(&record.row_key, request.keys)?;
-    if let Some(text) = request.key_file {
-        named.extend(keys::in_file(&record.row_key, text)?);
-    }
-    keys::require_few_enough(named.len())?;
-    let digests = keys::digests(record, &named);
-    Ok((named, digests))
 }
 
 /// Those of the rows that count as sent, because of these files if any are named. It refuses if one is in a file that

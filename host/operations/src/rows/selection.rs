@@ -1,14 +1,15 @@
 //! The rows to which a person limits a retry or a give-up.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use uuid::Uuid;
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::verbs::Plan;
 use waybill_store::Pool;
+use waybill_store::rows::records::Record;
 
-use super::keys::{self, Key};
+use super::keys::{self, Key, SPELLING};
 use super::records::active_ledgers_of;
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
@@ -20,6 +21,7 @@ const MOST_SELECTED: usize = 10_000;
 pub struct Selection {
     /// Each row's key if it was named by that, and the id that it would have in each of the destination's ledgers.
     rows: Vec<(Option<Key>, Vec<Uuid>)>,
+    records: Vec<Record>,
 }
 
 impl Selection {
@@ -42,31 +44,42 @@ impl Selection {
         }
         let records = active_ledgers_of(pool, TenantId(job.tenant), DestinationId(job.destination), None).await?;
         // With several queries, the keys are read as those of the first one that they fit.
-        let mut readings = records.iter().map(|record| keys::named_rows(record, typed, key_file));
-        let named = match (readings.next(), readings.find(Result::is_ok)) {
+        let mut readings = records.iter().map(|record| keys::read(&record.row_key, typed, key_file));
+        let mut named = match (readings.next(), readings.find(Result::is_ok)) {
             (Some(Err(_)), Some(fitting)) | (Some(fitting), _) => fitting?,
             (None, _) => Vec::new(),
         };
-        let ids_of = |key: &Key| {
-            let fitting = records.iter().filter(|record| record.row_key.len() == key.len());
-            fitting.flat_map(|record| keys::digests(record, std::slice::from_ref(key))).collect()
-        };
+        named.sort();
+        named.dedup();
+        let mut rows: Vec<_> = named.iter().map(|key| (Some(key.clone()), Vec::new())).collect();
         let by_id: HashSet<_> = ids.into_iter().flatten().collect();
-        let by_key = named.into_iter().map(|(key, _)| (Some(key.clone()), ids_of(&key)));
-        let rows: Vec<_> = by_key.chain(by_id.into_iter().map(|id| (None, vec![*id]))).collect();
+        rows.extend(by_id.into_iter().map(|id| (None, vec![*id])));
         if !(1..=MOST_SELECTED).contains(&rows.len()) {
             let most = grouped(MOST_SELECTED as u64);
             return Err(OperationError::invalid(format!("select between 1 and {most} rows")));
         }
-        Ok(Some(Self { rows }))
+        for record in &records {
+            for ((_, ids), (_, id)) in rows.iter_mut().zip(keys::resolve(pool, record, named.clone()).await?) {
+                ids.push(id);
+            }
+        }
+        Ok(Some(Self { rows, records }))
     }
 
     pub fn ids(&self) -> Vec<Uuid> {
-        self.rows.iter().flat_map(|(_, ids)| ids).copied().collect()
+        // Two spellings can mean the same row.
+        let ids: BTreeSet<_> = self.rows.iter().flat_map(|(_, ids)| ids).copied().collect();
+        ids.into_iter().collect()
     }
 
     /// Refuses a plan that does not cover exactly these rows. `limits` says which rows the verb can take.
-    pub fn require_covered(&self, plan: &Plan, job: JobRef, limits: &str) -> Result<(), OperationError> {
+    pub async fn require_covered(
+        &self,
+        pool: &Pool,
+        plan: &Plan,
+        job: JobRef,
+        limits: &str,
+    ) -> Result<(), OperationError> {
         let covered: HashSet<_> = plan.steps.iter().flat_map(|step| &step.rows.ids).collect();
         let matches = |ids: &[Uuid]| ids.iter().filter(|id| covered.contains(id)).count();
         let refuse = |code, text: String| {
@@ -84,8 +97,21 @@ impl Selection {
             );
         }
         let others = self.rows.iter().filter(|(_, ids)| matches(ids) == 0).count();
+        if others == 0 {
+            return Ok(());
+        }
+        let known = keys::known(pool, &self.ids()).await?;
+        let unknown = self.rows.iter().filter(|(_, ids)| !ids.iter().any(|id| known.contains(id)));
+        if let unknown @ [_, ..] = unknown.filter_map(|(key, _)| key.clone()).collect::<Vec<_>>().as_slice() {
+            let (quoted, suggestion) = (keys::quoted(unknown), keys::suggestion(pool, &self.records, unknown).await?);
+            let columns: Vec<_> = self.records.iter().map(|record| record.row_key.join(" and ")).collect();
+            let text = format!(
+                "The ledger has no row with the key {quoted}.{suggestion} A key is the value of {}. {SPELLING}",
+                columns.join(", or of ")
+            );
+            return refuse("NoSuchRow", text);
+        }
         match keys_of(|count| count == 0).as_slice() {
-            _ if others == 0 => Ok(()),
             [] => refuse("NoSuchRow", format!("{limits} That excludes {}.", counted(others as u64, "selected row"))),
             named => refuse("NoSuchRow", format!("{limits} That excludes {}.", keys::quoted(named))),
         }

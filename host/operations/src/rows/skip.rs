@@ -60,7 +60,7 @@ pub struct SkippedRows {
     /// The named keys that neither the query nor the ledger has, each with the values of its columns.
     #[serde(default)]
     pub unknown_keys: Vec<Vec<String>>,
-    /// The named keys that the query did not return, and that resemble the key of a row which has not been sent.
+    /// The named keys that the query did not return, and that look rounded or resemble the key of an unsent row.
     #[serde(default)]
     pub misspelt_keys: Vec<Vec<String>>,
     /// What a worker returns in place of those two lists, because it gets only digests.
@@ -71,8 +71,8 @@ pub struct SkippedRows {
 
 impl SkippedRows {
     /// Replaces the digests with the keys, from the file that the person has given.
-    pub fn name_keys(&mut self, record: &records::Record, file: &str) -> Result<(), OperationError> {
-        let named = named_rows(record, &[], Some(file))?;
+    pub async fn name_keys(&mut self, pool: &Pool, record: &records::Record, file: &str) -> Result<(), OperationError> {
+        let named = named_rows(pool, record, &[], Some(file)).await?;
         [self.unknown_keys, self.misspelt_keys] = self.key_digests.take().unwrap_or_default().map(|digests| {
             let digests: HashSet<_> = digests.into_iter().collect();
             named.iter().filter(|(_, digest)| digests.contains(digest)).map(|(key, _)| key.clone()).collect()
@@ -111,7 +111,7 @@ impl SkippedRows {
         }
         if !self.misspelt_keys.is_empty() {
             sentences.push(format!(
-                "The query returns unsent rows whose keys differ from {} only in zeros, blanks or case. Those rows are not skipped, so correct the list, and skip them too.",
+                "These keys look rounded by a spreadsheet, or differ from those of unsent rows only in zeros, blanks or case: {}. The rows that they mean are not skipped, so correct the list, and skip them too.",
                 quoted(&self.misspelt_keys)
             ));
         }

@@ -25,6 +25,28 @@ pub fn with_hyphens(word: &str) -> Option<String> {
     Some(if word.bytes().any(|byte| byte.is_ascii_uppercase()) { text.to_ascii_uppercase() } else { text })
 }
 
+/// What someone may have meant by a word: the same in another case, with other leading zeros, or without the blanks or
+/// decimals that a spreadsheet adds. None of these counts as the word itself.
+pub fn likely_spellings(word: &str) -> BTreeSet<String> {
+    const LONGEST_NUMBER: usize = 20;
+    let bare = word.trim().trim_start_matches('\'');
+    let bare = bare
+        .split_once('.')
+        .filter(|(_, decimals)| decimals.bytes().all(|byte| byte == b'0'))
+        .map_or(bare, |(whole, _)| whole);
+    let mut all = BTreeSet::new();
+    for cased in [bare.to_owned(), bare.to_lowercase(), bare.to_uppercase()] {
+        all.extend(with_hyphens(&cased));
+        all.insert(cased);
+    }
+    if bare.bytes().all(|byte| byte.is_ascii_digit()) {
+        let digits = bare.trim_start_matches('0');
+        all.extend((digits.len()..=LONGEST_NUMBER).map(|width| format!("{digits:0>width$}")));
+    }
+    all.retain(|other| other != word && !other.is_empty());
+    all
+}
+
 /// The identifiers that a bank's free text may quote. Each has a digit, and the bank may have written it in capitals.
 pub fn mentioned_in(text: &str) -> BTreeSet<String> {
     let words = text.split_whitespace().flat_map(|word| word.split(|one| SEPARATORS.contains(one)).chain([word]));
@@ -40,6 +62,16 @@ pub fn mentioned_in(text: &str) -> BTreeSet<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_likely_spelling_differs_only_in_case_zeros_or_blanks() {
+        for (typed, meant) in
+            [("417", "000417"), ("0417", "417"), ("417.0", "417"), ("inv-7 ", "INV-7"), ("R-A1", "r-a1")]
+        {
+            assert!(likely_spellings(typed).contains(meant), "{typed}");
+        }
+        assert!(!likely_spellings("417.5").contains("417") && !likely_spellings("417").contains("417"));
+    }
 
     #[test]
     fn an_identifier_is_found_between_a_banks_marks() {

@@ -9,7 +9,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::identifiers::{SHORTEST_WORD, is_distinctive};
+use super::identifiers::{SHORTEST_WORD, is_distinctive, likely_spellings};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BankEntry {
@@ -32,10 +32,15 @@ impl BankEntry {
     }
 
     /// The identifiers that may still lead to a payment if none has the whole identifier `named`. A bank may have
-    /// rewritten one part of it, such as the id beside a trace number.
-    pub fn clues<'a>(&'a self, named: &'a [String]) -> &'a [String] {
-        let is_return = matches!(self.kind, EntryKind::Returned | EntryKind::Doubtful);
-        if is_return && named.len() > 1 { named } else { &self.mentions }
+    /// rewritten one part of it, such as the id beside a trace number, or have spelled it differently.
+    pub fn clues(&self, named: &[String]) -> Vec<String> {
+        match (self.kind, named) {
+            (EntryKind::Returned | EntryKind::Doubtful, [_, _, ..]) => named.to_vec(),
+            (EntryKind::Returned | EntryKind::Doubtful, [word]) if self.names_row() => {
+                likely_spellings(word).into_iter().collect()
+            }
+            _ => self.mentions.clone(),
+        }
     }
 
     /// True if a person should compare the entry with a payment that matches only this one of its [`Self::clues`].

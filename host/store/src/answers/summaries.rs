@@ -33,6 +33,8 @@ pub struct Standing {
     pub released_rows: u64,
     /// How many of the refused rows a person has written off.
     pub written_off_rows: u64,
+    /// How many of the refused rows still count as sent by this file, and are not disputed.
+    pub undecided_rows: u64,
     /// Some refused rows still count as sent, and a person can have them sent again.
     pub has_rows_to_release: bool,
     /// The partner names the refused rows by labels or numbers that may point to other rows, so only a person can resend them, by key.

@@ -185,3 +185,25 @@ async fn a_return_belongs_to_the_file_that_paid_the_row_and_moves_no_date_of_acc
     assert_eq!((state(&acme, "third").as_str(), acme.count("answers WHERE needs_person")), ("delivered", 1));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_return_with_our_id_in_capitals_is_a_possible_one_and_matching_it_shows_its_effect_first()
+-> anyhow::Result<()> {
+    let acme = sepa().await?;
+    sql(&acme, &format!("UPDATE source.payments SET id = '{UUID}' || right(id, 1)"));
+    let _host = acme.host().await?;
+    acme.delivered("first").await?;
+    answer(&acme, "status-1.xml", status(&[])).await?;
+    let quoted = format!("{UUID}2").replace('-', "").to_uppercase();
+    let id = answer(&acme, "return-1.xml", notification(&[&format!("CRDT ICDT RRTN 20 {quoted}")])).await?;
+    let row = || acme.run(&format!("waybill row find {UUID}2"));
+    row().says(0, &[POSSIBLE]);
+    acme.explain("first").says(0, &[POSSIBLE]);
+
+    let tie = format!("waybill answer tie {id} --job first --reason asked");
+    acme.run(&format!("{tie} --dry-run")).says(0, &["Nothing was changed", "cannot be undone", "1 of 2"]);
+    row().says(0, &[POSSIBLE]);
+    acme.run(&tie).says(0, &["1 of 2"]);
+    row().says(0, &["refused it"]).omits(&[POSSIBLE]);
+    Ok(())
+}

@@ -5,6 +5,7 @@ mod changed_minds;
 mod crossed;
 mod decisions;
 mod giving_up;
+mod keys;
 mod moving;
 mod ordinary;
 mod owed;

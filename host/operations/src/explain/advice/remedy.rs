@@ -1,10 +1,8 @@
-//! The one thing that a person should do about a job. It is chosen among the steps that the job's state allows.
+//! Proposes a remedy for the state of one job, before any plan is known. Only [`super::choose`] makes it advice.
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use waybill_rules::job::status::{FailureReason, Status};
 
-use super::commands;
+use super::Advice;
 use crate::action::{Action, JobRef, Outcome};
 use crate::explain::alert::Alert;
 use crate::explain::api_words::ApiWords;
@@ -12,46 +10,23 @@ use crate::explain::delivery::DeliveryState;
 use crate::explain::evidence::text;
 use crate::explain::partner_side::AnswerKind;
 use crate::explain::step::Step;
-use crate::explain::{Record, adoption, cause, conditions, error_text, file_set, kept_file, partly_accepted, rows};
-use crate::words::without_commands;
+use crate::explain::{
+    Record, adoption, cause, conditions, error_text, file_set, kept_file, partly_accepted, pieces, rows,
+};
 
 const NOT_TWICE: &str = "Until you know, do not send it another way: they could get it twice.";
 const UNBLOCK: &str = "Unblock the later jobs. You cannot retry this one afterward.";
 
-/// What to do next. `next` has every possible step, with its conditions and consequences.
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Recommendation {
-    pub advice: String,
-    /// Absent if it is done outside Waybill, or if there is only waiting to do.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub action: Option<Action>,
-    /// The action in a terminal, with names in place of ids where those are unambiguous.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub command: Option<String>,
-    /// The action as a request, if it is one of the verbs.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub request: Option<crate::http::VerbRequest>,
-    /// True if the action is a replacement without any risk, so that it can be requested with `only_if_unsent`.
-    pub is_first_sending: bool,
-}
-
-/// Advice, and the action that carries it out.
-type Advice = (String, Option<Action>);
-
-impl Recommendation {
-    /// `None` if nothing needs to be done.
-    pub(in crate::explain) fn of(record: &Record, steps: &[Step]) -> Option<Self> {
-        let advice = choose(record, &Steps(steps)).or_else(|| unblock(record));
-        advice.map(|(advice, action)| Self::new(record, &advice, action))
+/// `None` if nothing needs to be done.
+pub(super) fn propose(record: &Record) -> Option<Advice> {
+    let own = of_state(record, &Steps(&record.steps())).or_else(|| unblock(record));
+    let Some(pieces) = &record.conditions.pieces else { return own };
+    if record.held {
+        return None;
     }
-
-    pub(crate) fn new(record: &Record, advice: &str, action: Option<Action>) -> Self {
-        let is_first_sending =
-            matches!(action, Some(Action::Replace { file_removed: false, .. })) && record.risk_of_replacing.is_none();
-        let command = action.as_ref().map(|action| commands::with_names(record, action, missing_parameter(record)));
-        let request = action.as_ref().and_then(crate::http::verb_request);
-        Self { advice: without_commands(advice), action, command, request, is_first_sending }
-    }
+    // A run has no file, so it needs something itself only if it waits, has failed or owes rows.
+    let is_own = matches!(record.job.status, Status::Queued | Status::Failed) || rows::owed::step(record).is_some();
+    own.filter(|_| is_own).or_else(|| pieces::step_to_first_problem(&record.job, pieces).as_ref().map(in_own_words))
 }
 
 struct Steps<'a>(&'a [Step]);
@@ -89,7 +64,7 @@ fn unblock(record: &Record) -> Option<Advice> {
     (record.holds_up() && !record.held && !record.key_in_doubt()).then(|| (UNBLOCK.to_owned(), Some(action)))
 }
 
-fn choose(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
+fn of_state(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     let (job, deciding) = (&record.job, record.deciding_job());
     if !record.held && !record.key_in_doubt() {
         if let Some(advice) = record.partner.standing.as_ref().and_then(crate::standing::advice_on_differences) {
@@ -345,7 +320,7 @@ fn unsent(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
 }
 
 /// The parameter for lack of which the job failed. A schedule gives its own, so there the query is what needs fixing.
-fn missing_parameter(record: &Record) -> Option<String> {
+pub(super) fn missing_parameter(record: &Record) -> Option<String> {
     let job = &record.job;
     let is_scheduled = waybill_rules::schedule::PERIOD.iter().all(|bound| job.scope.get(bound).is_some());
     let cause = record.family.events(job.id).iter().rev().find_map(|event| text(event, "/cause"))?;

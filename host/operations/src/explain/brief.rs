@@ -1,12 +1,8 @@
-//! The short form of an explanation: one headline, a few notes, and one recommended action.
+//! The short form of an explanation: one headline and a few notes.
 //!
 //! It leaves out the protocol, codes and ids. It always mentions a refusal by the partner, a contradiction, recovery
 //! mode, and that the file may have arrived.
 
-mod commands;
-mod recommendation;
-
-pub use recommendation::Recommendation;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::shown::literal;
@@ -22,7 +18,6 @@ use super::partner_side::{AnswerKind, Awaited, SeenFile};
 use super::receipt::DeliveryReceipt;
 use super::sending::Sending;
 use super::{Record, file_set, kept_file};
-use crate::action::Action;
 use crate::titles;
 use crate::words::{at, bounded, day_and_time, is_generated_key, shortened, stopped, without_commands};
 
@@ -100,27 +95,6 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
         ComingLook::At(_) | ComingLook::Never => None,
     }));
     (headline, notes)
-}
-
-/// The action that ends a delivery which is no longer needed. Dismissing is enough only if nothing of it can still be
-/// sent, blocks other jobs or is owed.
-pub(super) fn way_out(record: &Record) -> Option<Action> {
-    let (job, status) = ((&record.job).into(), record.job.status);
-    let awaits_approval = status == Status::Queued && record.conditions.file_to_approve().is_some();
-    let has_held_rows = record.was_not_approved() && record.has_undecided_rows();
-    ((awaits_approval || has_held_rows || record.needs_person()) && !record.held && !record.is_refused_manifest()).then(
-        || {
-            if record.is_only_a_problem() {
-                Action::Dismiss(job)
-            } else {
-                Action::GiveUp { job, has_rows: record.withholds_rows() }
-            }
-        },
-    )
-}
-
-pub(super) fn dismissal(record: &Record) -> Option<String> {
-    way_out(record).map(|action| commands::with_names(record, &action, None))
 }
 
 /// What a delivery is called at the beginning of a sentence, and within one.

@@ -1,0 +1,116 @@
+//! Reads a file of row keys, as people type it or as a spreadsheet saves it.
+
+use ::csv::{ReaderBuilder, StringRecord, Trim};
+
+use super::keys::{Key, MOST_KEYS};
+use crate::error::OperationError;
+use crate::words::{counted, grouped};
+
+pub const MOST_KEY_BYTES: usize = 8 << 20;
+
+const SEPARATORS: [u8; 4] = *b",;\t|";
+/// No key has this character, so a whole line is one value.
+const NO_SEPARATOR: u8 = 0;
+
+/// The heading of one of the key's values, counted from 0, in a table that Waybill writes. The name of the query's
+/// column would not do, because it can equal another heading, such as Code.
+pub(super) fn heading(place: usize) -> String {
+    if place == 0 { "Row key".to_owned() } else { format!("Row key {}", place + 1) }
+}
+
+/// Reads one key from each line. If the first line names the key's columns, the file may have other columns too.
+pub(super) fn read(row_key: &[String], text: &str) -> Result<Vec<Key>, OperationError> {
+    let refuse = |why: String| OperationError::invalid(format!("the list of keys {why}; nothing was done"));
+    if text.len() > MOST_KEY_BYTES {
+        return Err(refuse(format!("has more than {} MiB, so split it", MOST_KEY_BYTES >> 20)));
+    }
+    let text = text.trim_start_matches('\u{feff}');
+    // In a file that uses quotes, the quotes decide which blanks belong to a value.
+    let trim = if text.contains('"') { Trim::None } else { Trim::All };
+    let lines = |separator| {
+        let mut reader = ReaderBuilder::new();
+        reader.has_headers(false).flexible(true).delimiter(separator).trim(trim);
+        let is_blank = |line: &StringRecord| line.iter().all(|value| value.trim().is_empty());
+        reader.from_reader(text.as_bytes()).into_records().filter(move |line| !line.as_ref().is_ok_and(is_blank))
+    };
+    let first = |separator| lines(separator).next().and_then(Result::ok).unwrap_or_default();
+    let place =
+        |header: &StringRecord, column: &str| header.iter().position(|name| name.trim().eq_ignore_ascii_case(column));
+    let own_table = SEPARATORS.into_iter().find_map(|separator| {
+        let header = first(separator);
+        let places: Vec<_> = (0..header.len()).map_while(|number| place(&header, &heading(number))).collect();
+        (!places.is_empty()).then_some((separator, places, header.len()))
+    });
+    let is_own_table = own_table.is_some();
+    let with_header = own_table.or_else(|| {
+        SEPARATORS.into_iter().find_map(|separator| {
+            let header = first(separator);
+            let places = row_key.iter().map(|column| place(&header, column)).collect::<Option<_>>()?;
+            Some((separator, places, header.len()))
+        })
+    });
+    let has_header = with_header.is_some();
+    // Without a header, whole lines of a table would be mistaken for keys. A key that contains a separator needs a
+    // header.
+    let is_table =
+        |separator| lines(separator).take(20).filter(|line| line.as_ref().is_ok_and(|line| line.len() > 1)).count() > 1;
+    if !has_header && row_key.len() == 1 && SEPARATORS.into_iter().any(is_table) {
+        let line = crate::words::bounded(text.trim_start().lines().next().unwrap_or_default(), 80);
+        return Err(refuse(format!(
+            "has several columns, and its first line (“{line}”) does not name the key's column; add a header line \
+             that calls that column {}",
+            row_key.join(", ")
+        )));
+    }
+    let (separator, places, width) = with_header.unwrap_or_else(|| {
+        let fitting = SEPARATORS.into_iter().find(|one| row_key.len() > 1 && first(*one).len() == row_key.len());
+        (fitting.unwrap_or(NO_SEPARATOR), (0..row_key.len()).collect(), row_key.len())
+    });
+    let mut keys = Vec::new();
+    for line in lines(separator).skip(has_header.into()) {
+        let line = line.map_err(|error| refuse(format!("is not CSV ({error})")))?;
+        if line.len() != width {
+            return Err(refuse(format!(
+                "has {} in its row {}, where {width} are expected (a key is {})",
+                counted(line.len() as u64, "value"),
+                keys.len() + 1,
+                row_key.join(", ")
+            )));
+        }
+        if keys.len() == MOST_KEYS {
+            return Err(refuse(format!("has more than {} keys, so split it", grouped(MOST_KEYS as u64))));
+        }
+        let mut key: Key = places.iter().filter_map(|place| line.get(*place)).map(str::to_owned).collect();
+        // The rows of several queries can have keys of different lengths.
+        key.retain(|value| !(is_own_table && value.is_empty()));
+        if key.is_empty() {
+            return Err(refuse(format!(
+                "has no key in its row {}; enter the key under “{}”, or remove that row and select it in the console",
+                keys.len() + 1,
+                heading(0)
+            )));
+        }
+        keys.push(key);
+    }
+    if keys.is_empty() { Err(refuse("is empty".to_owned())) } else { Ok(keys) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn keys(row_key: &str, text: &str) -> Option<String> {
+        let row_key: Vec<_> = row_key.split(' ').map(str::to_owned).collect();
+        Some(read(&row_key, text).ok()?.iter().map(|key| key.join("+")).collect::<Vec<_>>().join("/"))
+    }
+
+    #[test]
+    fn files_are_read_as_people_save_them() {
+        assert_eq!(keys("id", "\u{feff}007 \r\n\r\nSmith, J\r\n").unwrap(), "007/Smith, J");
+        assert_eq!(keys("id", "amount;ID\n1,50;7\n").unwrap(), "7");
+        assert_eq!(keys("a b", "1\t2\n3\t\n").unwrap(), "1+2/3+");
+        assert_eq!(keys("a b", "b,a\n\"x, \",1").unwrap(), "1+x, ");
+        assert_eq!((keys("a b", "1,2\n3"), keys("id", "id\n")), (None, None));
+        assert_eq!(keys("code", "Row,Code,Row key,Row key 2\nline 3,AC04,7,\nline 4,AC04,7,1").unwrap(), "7/7+1");
+    }
+}
