@@ -16,15 +16,18 @@ from destination import Broken
 from installation import Installation
 from interruptions.life import InterruptedLife
 from life import Life
+from minds.life import ChangingMinds
 from mutants import MUTANTS
 from rig import WAYBILL
 from servers import ROOT, free_port, postgres, run
 
 LOGS = ROOT / "target/simulation"
 # The seeds that end in one of these digits live through interrupted deliveries.
-INTERRUPTED = (2, 5, 7, 9)
+INTERRUPTED = (2, 5, 7)
 # Those that end in this digit live through a year of ordinary business.
 ORDINARY = 4
+# In those that end in this digit, the partners change their minds.
+CHANGING = 9
 # With tables this small, planning takes most of the time.
 QUICK = ("plan_cache_mode = force_generic_plan", "jit = off", "fsync = off")
 
@@ -45,7 +48,11 @@ def create_template(server: str) -> None:
     run(WAYBILL, "migrate", "--admin-url", url)
 
 
-def life_of(seed: int, waybill: Installation, stack: ExitStack) -> Life | InterruptedLife | OrdinaryYear:
+def life_of(
+    seed: int, waybill: Installation, stack: ExitStack
+) -> Life | InterruptedLife | OrdinaryYear | ChangingMinds:
+    if seed % 10 == CHANGING:
+        return ChangingMinds(waybill, seed)
     if seed % 10 == ORDINARY:
         return OrdinaryYear(waybill, stack, seed)
     return InterruptedLife(waybill, stack, seed) if seed % 10 in INTERRUPTED else Life(waybill, seed)

@@ -38,5 +38,6 @@ MUTANTS = {
     "a row that is put on hold stays owed": Mutant("withdraw_unseen_rows", "why = 'due'", "false", "quiet", 4),
     "a row that was on hold is forgotten": Mutant("balance_rows", "come_back IS NOT NULL", "false", "quiet", 4),
     "a purge forgets keys that are still read": Mutant("purge_rows", ">= read_before", "IS NULL", "once", 4),
+    "an acceptance withdraws nothing": Mutant("heed_late_acceptance", "keys IS NULL", "true", "views", 9),
     "a shipped order looks like a new one": Mutant("creation_limit", "batch.latest_creation", "''", "quiet", 4),
 }
