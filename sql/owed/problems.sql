@@ -123,6 +123,16 @@ BEGIN
             INSERT INTO problems (tenant_id, destination_id, delivery_key, incidents)
             VALUES (tenant, problem.destination_id, problem.delivery_key, problem.incidents);
             outcome := 'AnotherIsOpen';
+            -- A file that was refused and then accepted has both problems, but the person has decided on one dispute.
+            IF found_state = 'contradicted'
+               AND (SELECT is_disputed AND refusals = 0 FROM job_answers WHERE job_id = found_job)
+               AND (
+                   SELECT state = 'rows_refused' AND job_id = found_job
+                   FROM open_problems WHERE tenant_id = tenant AND delivery_key = problem.delivery_key
+               )
+            THEN
+                outcome := (dismiss_problem(tenant, found_job, person, reason)).outcome;
+            END IF;
         END IF;
     END IF;
 END $$;

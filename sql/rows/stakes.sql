@@ -23,7 +23,7 @@ BEGIN
     FOR carried IN
         -- The summary file of a set counts as having all rows that its builder has read. The partner may have accepted
         -- those rows in the set's other files, so the positions of accepted files are subtracted.
-        SELECT batch.id,
+        SELECT batch.id, may_repeat_found_file(batch) AS may_repeat,
                one.positions - (
                    SELECT coalesce(range_agg(other.positions), '{}')
                    FROM jobs_with_batch(batch) AS other
@@ -52,6 +52,7 @@ BEGIN
         WHERE batch_id = carried.id
           AND position <@ carried.positions
           AND is_current
+          AND CASE WHEN carried.may_repeat THEN NOT is_in_earlier_file(key, batch_id) ELSE true END
           -- Leave out rows that an earlier answer refused singly, and that a person has written off.
           AND is_refused_in((SELECT written_off_parts(of_job)), key) IS NOT TRUE;
     END LOOP;

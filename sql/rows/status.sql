@@ -7,7 +7,8 @@
 CREATE FUNCTION files_of_batches(batches bigint[])
 RETURNS TABLE (
     id bigint, own_positions int4multirange, job uuid, standing text, has_refusals boolean,
-    has_unnamed_refusals boolean, is_written_off boolean, decided_parts bigint[], built_at timestamptz, created_by text
+    has_unnamed_refusals boolean, is_written_off boolean, decided_parts bigint[], may_repeat boolean,
+    built_at timestamptz, created_by text
 )
 LANGUAGE plpgsql STABLE ROWS 10 SET enable_seqscan = off SET plan_cache_mode = force_generic_plan AS $$
 #variable_conflict use_column
@@ -31,6 +32,8 @@ BEGIN
                    WHEN summary.result IN ('partly_accepted', 'refused')
                        THEN refusals_are_written_off((carrier.job).id)
                END AS is_written_off,
+               CASE WHEN summary.result IN ('partly_accepted', 'refused') THEN may_repeat_found_file(batch) END
+                   AS may_repeat,
                CASE
                    -- A skip takes effect only once it is finished, which sets `built_at`.
                    WHEN batch.kind = 'skip' THEN CASE WHEN batch.built_at IS NULL THEN 'owed' ELSE 'written_off' END
@@ -70,7 +73,7 @@ BEGIN
                ),
                '{}'
            ),
-           job, standing, has_refusals, has_unnamed_refusals, is_written_off, decided_parts, built_at,
+           job, standing, has_refusals, has_unnamed_refusals, is_written_off, decided_parts, may_repeat, built_at,
            created_by COLLATE "default"
     FROM file;
 END $$;
@@ -78,7 +81,8 @@ COMMENT ON FUNCTION files_of_batches IS
     'Returns a row for each job whose file has rows of these batches, with the status that applies to the file as a '
     'whole (`standing`). `id` is the batch, and own_positions are its positions whose status that file decides. A '
     'batch without a job, such as a skip, gets one row for all its positions. has_refusals says that the partner has '
-    'refused single rows by name. status_of_rows describes the statuses, built_at and created_by.';
+    'refused single rows by name. may_repeat is from may_repeat_found_file. status_of_rows describes the statuses, '
+    'built_at and created_by.';
 
 -- Hash joins are on for the final join of many rows with few files, even if the connection has them off.
 CREATE FUNCTION status_of_rows(keys uuid[])
@@ -106,9 +110,13 @@ BEGIN
                    AND (verdict_of_row(deciding.job, found.key)).result = 'refused'
                THEN CASE
                    WHEN (verdict_of_row(deciding.job, found.key)).is_disputed THEN 'in_doubt'
+                   WHEN CASE WHEN may_repeat THEN is_in_earlier_file(found.key, found.batch_id) END THEN 'in_doubt'
                    WHEN is_written_off OR is_refused_in(decided_parts, found.key) THEN 'written_off'
                    ELSE 'refused'
                END
+               WHEN CASE
+                   WHEN deciding.standing = 'refused' AND may_repeat THEN is_in_earlier_file(found.key, found.batch_id)
+               END THEN 'in_doubt'
                WHEN deciding.standing = 'refused' AND is_written_off THEN 'written_off'
                WHEN deciding.standing = 'delivered'
                    AND has_unnamed_refusals

@@ -125,6 +125,36 @@ COMMENT ON FUNCTION has_undecided_returns IS
     'True if a job has a returned row that no person has marked to be sent again or written off. The row needs that '
     'decision even if a newer version of it was sent before the return arrived.';
 
+CREATE FUNCTION may_repeat_found_file(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN batch.send = 'once'
+       AND EXISTS (SELECT FROM row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at);
+END $$;
+COMMENT ON FUNCTION may_repeat_found_file IS
+    'True if a file of the same ledger has turned out to have arrived since this batch began. Otherwise '
+    'is_in_earlier_file is false for all its rows, and need not be called.';
+
+CREATE FUNCTION is_in_earlier_file(key_digest uuid, of_batch bigint) RETURNS boolean
+LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM active_entries_of_row(key_digest) AS entry,
+               LATERAL (SELECT batch FROM row_batches AS batch WHERE id = entry.batch_id OFFSET 0) AS earlier,
+               jobs_with_batch(earlier.batch) AS other
+        WHERE entry.batch_id + 0 < of_batch
+          AND entry.position <@ other.positions
+          AND (other.job).status = 'Completed'
+          AND NOT partner_has_refused(other.job)
+          AND NOT EXISTS (
+              SELECT FROM verdict_of_row((other.job).id, key_digest) WHERE result = 'refused' AND NOT is_disputed
+          )
+    );
+END $$;
+COMMENT ON FUNCTION is_in_earlier_file IS
+    'True if a row of this batch also counts as sent by an earlier file, in which the partner has not refused it. '
+    'That happens when a file turns up after its rows were sent again. A refusal of the second copy then does not '
+    'mean that the partner lacks the row.';
+
 CREATE FUNCTION refused_rows_in_ledger(of_job uuid)
 RETURNS TABLE (row_digest uuid, record_id integer, is_disputed boolean, is_current boolean)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
@@ -132,7 +162,7 @@ SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
     RETURN QUERY
     WITH in_file AS MATERIALIZED (
-        SELECT batch.id, batch.record_id, one.positions,
+        SELECT batch.id, batch.record_id, one.positions, may_repeat_found_file(batch) AS may_repeat,
                ARRAY(
                    SELECT (other.job).id
                    FROM jobs_with_batch(batch) AS other
@@ -148,11 +178,13 @@ BEGIN
                OR EXISTS (
                    SELECT FROM unnest(entry.others) AS other
                    WHERE (verdict_of_row(other, verdict.row_digest)).result = 'accepted'
-               ),
+               )
+               OR CASE WHEN may_repeat AND entry.is_current THEN is_in_earlier_file(verdict.row_digest, batch_id) END
+                   IS TRUE,
            entry.is_current
     FROM row_verdicts(of_job) AS verdict
     LEFT JOIN LATERAL (
-        SELECT in_file.record_id, in_file.others, one.is_current, one.released_by
+        SELECT in_file.record_id, in_file.others, in_file.may_repeat, one.batch_id, one.is_current, one.released_by
         FROM entries_of_row(verdict.row_digest) AS one
         JOIN in_file ON in_file.id = one.batch_id AND one.position <@ in_file.positions
         LIMIT 1

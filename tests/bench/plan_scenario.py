@@ -236,11 +236,15 @@ def changed_minds(partner: Partner) -> Iterator[str]:
     lost = partner.export(partner.size)
     decide("job", "resend", lost, "--build-anew")
     waybill("partner", "statement", partner.name)
-    partner.export(partner.size)
+    again = partner.export(partner.size)
 
     yield "the partner accepts the lost file after all"
     partner.answer(f"status-{lost}.1", {str(key): "ok" for key in keys})
     partner.look_at(lost, keys)
+
+    yield "the partner refuses the second copy of some rows"
+    partner.answer(f"status-{again}.1", {str(key): "ok" if key % 2 else "refused" for key in keys})
+    partner.look_at(again, keys)
 
     yield "refused rows are accepted in the next file"
     keys = partner.add()

@@ -96,6 +96,7 @@ async fn an_acceptance_withdraws_the_retry_of_a_refused_file_but_not_of_a_row_re
     acme.ok("waybill job retry a --reason corrected");
     report(&acme, "a", "ACSC", &[]).await?;
     acme.run("waybill status").says(4, &["acme, a"]);
+    acme.ok("waybill job give-up a --reason 'they have processed it'; waybill status").says(0, &[GREEN]);
     add(&acme, 3);
     add(&acme, 4);
     assert_eq!(next_file(&acme, "b").await?, [3, 4]);
@@ -211,5 +212,33 @@ async fn an_empty_list_of_keys_selects_nothing_and_a_written_off_row_is_not_owed
     assert_eq!(refused(), 2);
     post("give-up", &json!({ "keys": [], "key_file": "3", "reason": "paid before" })).is(200, &[]);
     assert_eq!(refused(), 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_refusal_of_the_second_copy_is_no_reason_to_pay_a_row_again() -> anyhow::Result<()> {
+    for (status, rows) in [("RJCT FF01", &[][..]), ("PART", &["2 RJCT AC04", "3 RJCT AC04"])] {
+        let acme = bank("").await?;
+        let _host = acme.host().await?;
+        acme.delivered("a").await?;
+        acme.ok("waybill job resend a --build-anew --reason lost");
+        add(&acme, 3);
+        acme.delivered("b").await?;
+        report(&acme, "a", "ACCP", &[]).await?;
+        acme.ok("waybill job give-up a --reason 'they have found it'");
+        report(&acme, "b", status, rows).await?;
+        acme.until("waybill status", "acme, b").await?;
+        let standing =
+            |key: u32| acme.ok(&format!("waybill row find {key} --json")).json()["rows"][0]["standing"].clone();
+        assert_eq!([2, 3].map(standing), ["in_doubt", "refused"]);
+        acme.ok("waybill job retry b --reason corrected");
+        assert_eq!(next_file(&acme, "c").await?, [3]);
+
+        let story = acme.ok("waybill job explain b --json").json();
+        assert!(story["recommended"]["advice"].as_str().unwrap().contains("Ask"), "{story}");
+        acme.ok(&story["dismissal"].as_str().unwrap().replace("WHY", "asked").replace("YOU", "rosa"));
+        acme.until("waybill status", GREEN).await?;
+        assert_eq!(standing(2), "in_doubt");
+    }
     Ok(())
 }
