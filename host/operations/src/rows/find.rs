@@ -186,6 +186,7 @@ async fn describe(pool: &Pool, row: Candidate<'_>) -> Result<Option<FoundRow>, O
     let sources = Sources {
         standing: now.standing,
         job: now.job,
+        carrier: entries.iter().flat_map(|entry| &entry.carriers).find(|one| Some(one.job) == now.job),
         facts: &facts,
         history: &history,
         verdicts: &verdicts,

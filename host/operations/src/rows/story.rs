@@ -14,6 +14,7 @@ use waybill_store::answers::read::VerdictOfRow;
 use waybill_store::answers::summaries::SilenceState;
 use waybill_store::decisions::{Decision, DecisionKind};
 use waybill_store::rows::owed::{RowStanding, WhyOwed};
+use waybill_store::rows::records::JobWithRow;
 use waybill_store::rows::search::{RowFacts, RowFinding};
 
 use super::history::{RowEvent, RowState, doubt_in_words, result_in_words};
@@ -88,6 +89,8 @@ pub(super) struct Sources<'a> {
     pub standing: RowStanding,
     /// The job that has the row's latest version.
     pub job: Option<Uuid>,
+    /// What has become of that job's file.
+    pub carrier: Option<&'a JobWithRow>,
     pub facts: &'a RowFacts,
     /// Its files, and the decisions to skip it or send it again, without the partner's answers.
     pub history: &'a [RowEvent],
@@ -222,8 +225,7 @@ impl Sources<'_> {
                 step("Its file has not arrived yet. Its job shows what it is waiting for.", self.job)
             }
             (RowStanding::InDoubt, _) => step(
-                "Ask the partner whether they have it, and record the answer at its job. Until you know, do not send it \
-                 another way: they could get it twice.",
+                &format!("{} Until you know, do not send it another way: they could get it twice.", self.question()),
                 self.job,
             ),
             (RowStanding::NotOnRecord, _) if self.facts.is_withdrawn => {
@@ -235,6 +237,24 @@ impl Sources<'_> {
                 last_job,
             ),
             (RowStanding::Delivered | RowStanding::WrittenOff | RowStanding::NotOnRecord, _) => None,
+        }
+    }
+
+    /// What to ask about a row that is in doubt, and what to do with the reply. Only a job whose outcome is unknown can
+    /// be settled.
+    fn question(&self) -> String {
+        match self.carrier {
+            Some(file) if file.is_unconfirmed => format!(
+                "Ask the partner whether they have processed this file without the rest of its set. If they have, \
+                 record that with `waybill answer add --job {} --result accepted --reason WHY`. Otherwise see its job.",
+                file.job
+            ),
+            Some(file) if file.status == "Completed" => {
+                "Ask the partner whether they have processed it. If they have not, send it again with `waybill row \
+                 resend`."
+                    .to_owned()
+            }
+            _ => "Ask the partner whether they have it, and record the answer at its job.".to_owned(),
         }
     }
 

@@ -116,9 +116,16 @@ async fn the_advice_for_a_canceled_set_asks_about_its_rows_and_unblocks_later_jo
 
     let story = acme.ok("waybill job explain a --json").json();
     let advised = story["recommended"]["command"].as_str().expect("there is advice");
-    acme.ok(&advised.replace("WHY", "advised").replace("YOU", "rosa").replace("'owed|held|written-off'", "owed"));
+    let choices = "'owed|all-owed|held|written-off'";
+    acme.ok(&advised.replace("WHY", "advised").replace("YOU", "rosa").replace(choices, "owed"));
     acme.becomes(&later, "Completed").await?;
     assert_eq!([ids(&acme, "a-1"), ids(&acme, "b-1")], [[1, 2], [3, 4]]);
+
+    // The partner says that they have imported the first file.
+    let found = acme.ok("waybill row find 1 --json").json();
+    let advised = found["rows"][0]["next_step"]["advice"].as_str().and_then(|text| text.split('`').nth(1));
+    acme.ok(&advised.expect("the advice has a command").replace("WHY", "phoned"));
+    acme.run("waybill partner balance acme").says(0, &["4 delivered"]).omits(&["unconfirmed"]);
     Ok(())
 }
 

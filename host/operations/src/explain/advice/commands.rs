@@ -18,6 +18,8 @@ pub(super) fn with_names(record: &Record, action: &Action, missing: Option<Strin
     // Refused rows count as sent, so giving them up can only write them off.
     if record.action_to_send_refused_rows().is_some() {
         command = command.replace(command_line::ANY_ROWS_DECISION, "written-off");
+    } else if record.conditions.set.as_ref().is_some_and(|set| set.has_begun && set.missing().is_some()) {
+        command = command.replace(command_line::ANY_ROWS_DECISION, "'owed|all-owed|held|written-off'");
     }
     if let Some(destination) = record.destination.as_ref().filter(|state| is_name(&state.name)) {
         command = command.replace(&destination.id.to_string(), &destination.name);
