@@ -42,6 +42,41 @@ COMMENT ON FUNCTION rows_accepted_since_decision IS
     'Returns the rows of a job''s file that the partner has accepted since a person decided to send them again. A row '
     'that was refused or returned by name needs an acceptance by name. For any other, file_accepted_at counts.';
 
+CREATE FUNCTION may_withdraw_decision(job export_jobs) RETURNS boolean
+LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM unnest(job || ARRAY(SELECT one.job FROM jobs_of_set(set_of(job)) AS one)) AS file,
+               rows_marked_to_send_again(file)
+    );
+END $$;
+COMMENT ON FUNCTION may_withdraw_decision IS
+    'True if a person has decided to send rows of a job''s file or set again, which its acceptance could withdraw.';
+
+CREATE FUNCTION report_accepted_copies(job export_jobs) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+DECLARE
+    first_id uuid := coalesce(job.resends, job.replaces_job_id, job.id);
+    first_copy uuid;
+    resend export_jobs;
+BEGIN
+    FOR resend IN SELECT * FROM export_jobs WHERE resends = first_id LOOP
+        -- A replacement may have delivered the first copy.
+        first_copy := (SELECT (one.job).id FROM jobs_of_set(first_id) AS one ORDER BY place DESC LIMIT 1);
+        CONTINUE WHEN (last_acceptance_of(first_copy) > resend.created_at) IS NOT TRUE
+            OR last_acceptance_of(resend.id) IS NULL;
+        PERFORM announce_contradiction(
+            first_copy,
+            format(
+                'The partner has accepted this file and also its copy %s, so it has arrived twice.', resend.delivery_key
+            ),
+            false, false, 'Completed'
+        );
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION report_accepted_copies IS
+    'Reports a contradiction if the partner has accepted both a kept file and its resend, unless the person who '
+    'requested the resend knew of the first acceptance. `job` is either of the two.';
+
 CREATE FUNCTION heed_late_acceptance(job export_jobs, verdict job_answers, is_reported boolean) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
@@ -57,8 +92,11 @@ BEGIN
     IF verdict.result = 'refused'
        OR verdict.shows_no_acceptance
        OR (verdict.result = 'received' AND coalesce(verdict.accepted_rows, 0) = 0)
-       OR NOT EXISTS (SELECT FROM rows_marked_to_send_again(job))
     THEN
+        RETURN;
+    END IF;
+    PERFORM report_accepted_copies(job);
+    IF NOT may_withdraw_decision(job) THEN
         RETURN;
     END IF;
     accepted_at := last_acceptance_of(job.id);
@@ -81,7 +119,8 @@ BEGIN
         PERFORM announce_contradiction(
             job.id,
             'The partner has accepted rows of this file after a person decided to send them again. ' || CASE
-                WHEN are_in_other_files THEN 'They are in another file too, and may have arrived twice.'
+                WHEN are_in_other_files
+                    THEN 'They are in another file too. Unless that is still waiting, they may have arrived twice.'
                 ELSE 'They are not sent again unless a person repeats that decision.'
             END,
             false, true, 'Completed'

@@ -297,7 +297,8 @@ BEGIN
             OR EXISTS (SELECT FROM public.answer_differences WHERE answer_id = of_answer)
         )
     WHERE id = of_answer;
-    -- The hosts copy this audit entry to their journals, so that a restore cannot lose a refusal unnoticed.
+    -- The hosts copy this audit entry to their journals, so that a restore cannot lose unnoticed a refusal, or an
+    -- acceptance that withdraws a decision.
     INSERT INTO public.audit (tenant_id, actor, action, target, detail)
     SELECT tenant_id, session_user, 'refusing_answer', id::text,
            jsonb_build_object(
@@ -316,7 +317,10 @@ BEGIN
              FROM public.answer_parts
              JOIN public.export_jobs AS job ON job.id = job_id
              WHERE answer_id = of_answer
-               AND (refusals > 0 OR counted_refused > 0 OR file_result IN ('refused', 'partly_accepted'))
+               AND (
+                   refusals > 0 OR counted_refused > 0 OR file_result IN ('refused', 'partly_accepted')
+                   OR public.may_withdraw_decision(job)
+               )
          ) AS refused
     WHERE id = of_answer AND (needs_person OR refused.keys IS NOT NULL);
     PERFORM public.resolve_rows(of_answer);
@@ -331,7 +335,7 @@ BEGIN
           WHERE part.answer_id = of_answer
             AND (
                 (SELECT refused_rows > 0 FROM public.job_answers WHERE job_id = job.id)
-                OR EXISTS (SELECT FROM public.rows_marked_to_send_again(job))
+                OR public.may_withdraw_decision(job)
             )
       )
     ORDER BY id

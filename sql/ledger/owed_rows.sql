@@ -209,6 +209,24 @@ COMMENT ON FUNCTION rows_to_owe_again IS
     'Returns the positions of those rows of a batch that did not arrive, and that the ledger does not yet list as owed '
     'again. The next build records them as owed. Until then, a replacement can send the kept file.';
 
+CREATE FUNCTION may_repeat_found_file(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN batch.send = 'once'
+       AND EXISTS (SELECT FROM row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at);
+END $$;
+COMMENT ON FUNCTION may_repeat_found_file IS
+    'True if a file of the same ledger has turned out to have arrived since this batch began. Otherwise '
+    'is_in_earlier_file is false for all its rows, and need not be called.';
+
+CREATE FUNCTION is_held_by_found_file(key_digest uuid, batch row_batches) RETURNS boolean
+LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM public.active_entries_of_row(key_digest) WHERE batch_id + 0 < batch.id);
+END $$;
+COMMENT ON FUNCTION is_held_by_found_file IS
+    'True if a row of this batch also counts as sent by an earlier one, whose file has turned up since. The row is '
+    'then not owed, even if this batch does not arrive. Test may_repeat_found_file first.';
+
 CREATE FUNCTION report_stuck_owed_rows(of_ledger integer) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     -- The problem reports nothing new about the file, so it must not undo an earlier decision to give the file up.
@@ -280,6 +298,7 @@ LANGUAGE sql STABLE AS $$
     WHERE batch_id = batch.id
       AND is_current
       AND position <@ (SELECT public.rows_to_owe_again(batch))
+      AND NOT ((SELECT public.may_repeat_found_file(batch)) AND public.is_held_by_found_file(key, batch))
       AND (
           SELECT retired_at IS NULL AND NOT isempty(public.rows_to_owe_again(batch))
           FROM public.row_records

@@ -179,11 +179,36 @@ COMMENT ON FUNCTION active_entries_of_row IS
     'that a person has decided to send again.';
 GRANT EXECUTE ON FUNCTION active_entries_of_row TO PUBLIC;
 
+CREATE FUNCTION is_accepted_since_resend(resend export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    -- The job that a person has created. A resend of a set is decided as a whole.
+    requested export_jobs;
+BEGIN
+    IF resend.resends IS NULL OR (set_of(resend) IS NOT NULL AND set_has_begun(set_of(resend))) THEN
+        RETURN false;
+    END IF;
+    SELECT * INTO requested FROM export_jobs WHERE id = coalesce(resend.member_of, resend.replaces_job_id, resend.id);
+    RETURN EXISTS (
+        SELECT FROM jobs_of_set(requested.resends) AS first_copy,
+               LATERAL (SELECT * FROM job_answers WHERE job_id = (first_copy.job).id LIMIT 1) AS verdict
+        WHERE (
+              set_of(resend) IS NOT NULL OR coalesce((first_copy.job).replaces_job_id, verdict.job_id) = resend.resends
+          )
+          AND result IN ('accepted', 'partly_accepted')
+          AND NOT shows_no_acceptance
+          AND raised_at > requested.created_at
+    );
+END $$;
+COMMENT ON FUNCTION is_accepted_since_resend IS
+    'True of a resend that has not begun, if the partner has accepted the first copy since a person requested it.';
+
 CREATE FUNCTION obstacle_of_rows_in(job export_jobs) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     IF set_is_superseded(job) THEN
         RETURN 'overtaken';
+    ELSIF is_accepted_since_resend(job) THEN
+        RETURN 'accepted';
     END IF;
     -- Any one obstacle is enough, so max merely picks one. A file for which a ledger has no batch may only be sent as a
     -- resend, and not under 'changes', where nothing would show whether its values are outdated.
@@ -204,7 +229,8 @@ END $$;
 COMMENT ON FUNCTION obstacle_of_rows_in IS
     'Returns why the destination''s active ledgers forbid sending the file that a job has built or kept, or null if '
     'they allow it. The code is overtaken if completing the job''s set could duplicate a row (set_is_superseded), '
-    'unrecorded if a ledger has no batch for the file, or one of the codes of obstacle_of_rows.';
+    'unrecorded if a ledger has no batch for the file, or one of the codes of obstacle_of_rows. Even without a ledger, '
+    'it is accepted if the partner has accepted the first copy of a resend (is_accepted_since_resend).';
 GRANT EXECUTE ON FUNCTION obstacle_of_rows_in TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
@@ -271,7 +297,7 @@ DECLARE
     unprotected text[] := ARRAY(SELECT version_digest FROM protection_gaps(job.destination_id) WHERE missing <> '{}');
     active destination_versions;
 BEGIN
-    IF NOT (has_notes OR needs_one_receiver OR unprotected <> '{}') THEN
+    IF NOT (has_notes OR needs_one_receiver OR unprotected <> '{}' OR job.resends IS NOT NULL) THEN
         RETURN NULL;
     END IF;
     SELECT * INTO active
@@ -313,7 +339,7 @@ BEGIN
     -- this job is being sent, or it has committed before the next statement checks the rows.
     PERFORM FROM row_records WHERE destination_id = this_job.destination_id AND retired_at IS NULL
     ORDER BY id FOR SHARE;
-    IF FOUND THEN
+    IF FOUND OR this_job.resends IS NOT NULL THEN
         obstacle := coalesce(why_rows_wait(this_job.destination_id), obstacle_of_rows_in(this_job));
     END IF;
     IF obstacle IS NOT NULL THEN

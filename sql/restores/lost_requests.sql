@@ -293,9 +293,9 @@ CREATE FUNCTION flag_lost_answers() RETURNS void LANGUAGE sql AS $$
     SELECT lost.id, lost.tenant_id, destination_id, lost.name, listed_bytes, listed_modified, listed_at,
            clock_timestamp(), 'unreadable', true,
            format(
-               'a restore has lost this answer, which may have refused rows or a file%s; unless it is fetched again, '
+               'a restore has lost this answer, which may have changed what is owed%s; unless it is fetched again, '
                'ask the partner to send it once more',
-               ' of ' || (content #>> '{entry,detail,about}')
+               ' by ' || (content #>> '{entry,detail,about}')
            )
     FROM journal_lines, jsonb_populate_record(NULL::answers, content #> '{entry,detail}') AS lost
     JOIN destinations ON destinations.id = destination_id
@@ -303,9 +303,17 @@ CREATE FUNCTION flag_lost_answers() RETURNS void LANGUAGE sql AS $$
     ON CONFLICT DO NOTHING
 $$;
 COMMENT ON FUNCTION flag_lost_answers IS
-    'Records each lost answer that refused something, or that a person had added, as an unreadable answer that needs '
-    'attention until it is fetched or added again. The partner may have removed the answer, and its refusals would '
-    'otherwise go unnoticed.';
+    'Records each lost answer that refused something, withdrew a decision or was added by a person, as an unreadable '
+    'answer that needs attention until it is fetched or added again. The partner may have removed the answer, and its '
+    'loss would otherwise go unnoticed.';
+
+CREATE FUNCTION awaits_lost_answer(destination uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM answers WHERE destination_id = destination AND needs_person AND outcome = 'unreadable')
+       AND EXISTS (SELECT FROM owed_rows_at(destination) WHERE why IN ('due', 'on_its_way'));
+END $$;
+COMMENT ON FUNCTION awaits_lost_answer IS
+    'True if a restored ledger would send rows again although an answer is missing, which may have accepted them.';
 
 CREATE FUNCTION record_lost_requests(person text) RETURNS jsonb LANGUAGE sql AS $$
     WITH lost AS (SELECT * FROM lost_requests()),

@@ -193,6 +193,8 @@ DECLARE
               waited_before_restore(known_system, known_timeline)
               OR (known_system = 0 AND destination_id <> ALL (with_lost_publishes))
           )
+        UNION
+        SELECT id FROM destinations WHERE NOT rules ? 'answers' AND awaits_lost_answer(id)
     );
     -- These destinations get answers from the partner, which may reveal a file that no journal has. Their ledgers are
     -- resumed later, by `resume_answered_ledgers`.
@@ -256,6 +258,7 @@ BEGIN
           AND problem IS NULL
           AND coalesce(due_at < tried_at, true)
           AND NOT EXISTS (SELECT FROM answers WHERE destination_id = destination AND read_at IS NULL)
+          AND NOT awaits_lost_answer(destination)
         FOR UPDATE OF recovered_losses SKIP LOCKED
     LOOP
         UPDATE recovered_losses

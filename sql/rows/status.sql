@@ -32,8 +32,10 @@ BEGIN
                    WHEN summary.result IN ('partly_accepted', 'refused')
                        THEN refusals_are_written_off((carrier.job).id)
                END AS is_written_off,
-               CASE WHEN summary.result IN ('partly_accepted', 'refused') THEN may_repeat_found_file(batch) END
-                   AS may_repeat,
+               CASE
+                   WHEN summary.result IN ('partly_accepted', 'refused') OR rows_outcome = 'returned'
+                       THEN may_repeat_found_file(batch)
+               END AS may_repeat,
                CASE
                    -- A skip takes effect only once it is finished, which sets `built_at`.
                    WHEN batch.kind = 'skip' THEN CASE WHEN batch.built_at IS NULL THEN 'owed' ELSE 'written_off' END
@@ -44,13 +46,16 @@ BEGIN
                    -- The file has arrived, but its set is incomplete, so the partner may not have imported it.
                    WHEN is_unconfirmed_member(carrier.job) THEN 'in_doubt'
                    -- Later evidence contradicts the delivery. That does not count if it was a refusal which a second
-                   -- reading of the answer has taken back.
+                   -- reading of the answer has taken back. Only a refusal counts against the partner's acceptance.
                    WHEN EXISTS (
                        SELECT FROM events
                        WHERE job_id = (carrier.job).id
                          AND type = 'job.contradicted'
                          AND detail ->> 'status' = 'Completed'
                          AND NOT was_misread(job_id, detail)
+                         AND (
+                             detail -> 'is_refusal' = 'false' AND summary.result IN ('accepted', 'partly_accepted')
+                         ) IS NOT TRUE
                    ) THEN 'in_doubt'
                    ELSE 'delivered'
                END AS standing
@@ -103,6 +108,8 @@ BEGIN
     deciding AS MATERIALIZED (SELECT * FROM files_of_batches(ARRAY(SELECT DISTINCT batch_id FROM found)))
     SELECT found.place,
            CASE
+               -- What becomes of a second copy does not matter once the partner has accepted the first.
+               WHEN CASE WHEN may_repeat THEN is_in_earlier_file(found.key, found.batch_id, true) END THEN 'delivered'
                -- The partner has refused this row. The first two tests are cheap, and spare most rows the third. The
                -- refusal is disputed if the partner has also accepted the row.
                WHEN has_refusals
@@ -115,7 +122,8 @@ BEGIN
                    ELSE 'refused'
                END
                WHEN CASE
-                   WHEN deciding.standing = 'refused' AND may_repeat THEN is_in_earlier_file(found.key, found.batch_id)
+                   WHEN deciding.standing IN ('refused', 'owed') AND may_repeat
+                       THEN is_in_earlier_file(found.key, found.batch_id)
                END THEN 'in_doubt'
                WHEN deciding.standing = 'refused' AND is_written_off THEN 'written_off'
                WHEN deciding.standing = 'delivered'

@@ -125,16 +125,7 @@ COMMENT ON FUNCTION has_undecided_returns IS
     'True if a job has a returned row that no person has marked to be sent again or written off. The row needs that '
     'decision even if a newer version of it was sent before the return arrived.';
 
-CREATE FUNCTION may_repeat_found_file(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
-BEGIN
-    RETURN batch.send = 'once'
-       AND EXISTS (SELECT FROM row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at);
-END $$;
-COMMENT ON FUNCTION may_repeat_found_file IS
-    'True if a file of the same ledger has turned out to have arrived since this batch began. Otherwise '
-    'is_in_earlier_file is false for all its rows, and need not be called.';
-
-CREATE FUNCTION is_in_earlier_file(key_digest uuid, of_batch bigint) RETURNS boolean
+CREATE FUNCTION is_in_earlier_file(key_digest uuid, of_batch bigint, is_accepted boolean DEFAULT false) RETURNS boolean
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
 BEGIN
     RETURN EXISTS (
@@ -146,14 +137,18 @@ BEGIN
           AND (other.job).status = 'Completed'
           AND NOT partner_has_refused(other.job)
           AND NOT EXISTS (
-              SELECT FROM verdict_of_row((other.job).id, key_digest) WHERE result = 'refused' AND NOT is_disputed
+              SELECT FROM verdict_of_row((other.job).id, key_digest)
+              WHERE CASE
+                  WHEN is_accepted THEN result IS DISTINCT FROM 'accepted' OR is_disputed
+                  ELSE result = 'refused' AND NOT is_disputed
+              END
           )
     );
 END $$;
 COMMENT ON FUNCTION is_in_earlier_file IS
     'True if a row of this batch also counts as sent by an earlier file, in which the partner has not refused it. '
     'That happens when a file turns up after its rows were sent again. A refusal of the second copy then does not '
-    'mean that the partner lacks the row.';
+    'mean that the partner lacks the row. With is_accepted, the partner must have accepted the row there.';
 
 CREATE FUNCTION refused_rows_in_ledger(of_job uuid)
 RETURNS TABLE (row_digest uuid, record_id integer, is_disputed boolean, is_current boolean)

@@ -130,6 +130,10 @@ def kept_files(partner: Partner) -> Iterator[str]:
     partner.wait_for(f"{first}/resend-1", "Completed")
     partner.look_at(first, keys)
 
+    yield "the partner accepts both copies"
+    for job in (first, f"{first}/resend-1"):
+        decide("answer", "add", "--job", job, "--result", "accepted")
+
 
 def unknown_outcomes(partner: Partner) -> Iterator[str]:
     evidence = ("--evidence", "a call")

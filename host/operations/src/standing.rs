@@ -13,6 +13,8 @@ use waybill_store::{Pool, StoreError};
 
 use crate::words::{at, bounded, counted, grouped};
 
+pub(crate) const ANSWERS_CONFLICT: &str =
+    "The partner's answers conflict: they both refused and accepted the file, or a row in it.";
 pub(crate) const ACCEPTED_THEN_REFUSED: &str = "The partner accepted a file and later refused it, so ask which of its \
     rows they processed. Retry only if they processed none. Otherwise send the missing rows with `waybill row \
     resend`, then give this job up and write off the rest.";
@@ -327,9 +329,7 @@ fn remarks_on_answers(standing: &Standing) -> Vec<String> {
         );
     }
     if standing.is_disputed {
-        remarks.push(
-            "The partner's answers conflict: they both refused and accepted the file, or a row in it.".to_owned(),
-        );
+        remarks.push(ANSWERS_CONFLICT.to_owned());
     }
     remarks.extend(standing.awaited_until.map(|until| {
         if is_decided(standing) {

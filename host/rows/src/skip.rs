@@ -171,9 +171,11 @@ impl Skip<'_> {
         }
         let unsent = std::mem::take(&mut *recorder.unsent_spellings.lock().await);
         let resembling = unseen.iter().filter(|(_, loose)| loose.is_some_and(|loose| unsent.contains(&loose)));
-        let rounded = unknown.iter().filter(|key| unseen.get(key) == Some(&None));
+        // An earlier skip may have recorded the same rounded key, so only a file proves that it is a real one.
+        let rounded: Vec<_> = unseen.iter().filter(|(_, loose)| loose.is_none()).map(|(key, _)| *key).collect();
+        let rounded = decisions::never_seen(pool, &rounded).await?;
         let misspelt: Vec<_> =
-            resembling.map(|(key, _)| key).chain(rounded).filter(|_| !self.anyway).copied().collect();
+            resembling.map(|(key, _)| key).chain(&rounded).filter(|_| !self.anyway).copied().collect();
         if !self.anyway && self.only.as_ref().is_some_and(|named| named.len() == unknown.len()) {
             return Err(SkipError::NoMatch);
         }

@@ -205,6 +205,7 @@ pub enum RowsObstacle {
     Decided,
     Arrived,
     Overtaken,
+    Accepted,
 }
 
 impl RowsObstacle {
@@ -214,6 +215,7 @@ impl RowsObstacle {
                 "The file was built before the destination used this row_key, so it may contain rows that were \
                  already sent. Rows that are still due go into the next file."
             }
+            Self::Accepted => "The partner has accepted the first copy since this resend was requested.",
             Self::Returned => "This file failed, so its rows were moved to a later file.",
             Self::Outdated => "The file contains an outdated version of a row. A newer version has already been sent.",
             Self::Decided => {

@@ -118,7 +118,6 @@ class Bank(Destination):
     def accept_after_all(self, file: File) -> None:
         """That withdraws the decision to send its rows again. It comes too late for those that have gone."""
         file.is_disputed, file.has_both_results = file.is_refused or file.was_sent_again(), file.is_refused
-        file.was_disputed = file.is_disputed
         file.is_refused = file.is_duplicate = file.is_called_lost = False
         self.accept(file, [])
         for line in file.lines:

@@ -26,7 +26,9 @@ class Payment:
             return "written_off"
         if not (line := self.holder()):
             return "owed"
-        if line.is_refused_copy() or (line.file.was_disputed and not line.refused):
+        if line.is_refused_copy() and any(other.counts_as_accepted() for other in self.lines):
+            return "delivered"
+        if line.is_refused_copy() or (line.file.has_both_results and not line.refused):
             return "in_doubt"
         return "refused" if line.is_unpaid() else "delivered"
 
@@ -81,7 +83,6 @@ class File:
     has_both_results: bool = False
     # An acceptance has contradicted the bank's own refusal or a decision, and no person has looked at that yet.
     is_disputed: bool = False
-    was_disputed: bool = False
 
     def undecided(self) -> list[Line]:
         return [line for line in self.lines if line.awaits_decision()]

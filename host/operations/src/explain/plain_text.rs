@@ -46,8 +46,9 @@ impl Story {
             format!("\nJob {}: {state}", self.job),
             format!("\nStatus: {}{checked}{decided}", self.status),
             format!("\nTell the partner: {}", self.to_the_partner),
-            "\nWhat you can do next:".to_owned(),
         ];
+        lines.extend(self.recommended.iter().map(|recommended| format!("\nRecommended: {}", recommended.advice)));
+        lines.push("\nWhat you can do next:".to_owned());
         for step in &self.next {
             lines.push(format!("  - {}", step.means));
             lines.extend(step.command.iter().map(|command| format!("      {command}")));

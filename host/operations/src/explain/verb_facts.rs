@@ -175,7 +175,7 @@ impl Record {
     }
 
     /// True if it needs a person, although nothing of it can still be sent, blocks later jobs or is owed.
-    pub(super) fn is_only_a_problem(&self) -> bool {
+    pub(crate) fn is_only_a_problem(&self) -> bool {
         self.needs_person()
             && self.job.status.is_terminal()
             && !(self.held || self.holds_up() || self.has_undecided_rows() || self.stops_its_set())

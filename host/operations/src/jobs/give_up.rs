@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use waybill_rules::file_set::FileSet;
 use waybill_rules::ids::TenantId;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
@@ -55,8 +56,20 @@ pub async fn job_to_give_up(pool: &Pool, found: Record) -> Result<Record, Operat
     let set = found.conditions.set.as_ref().filter(|set| set.is_member() && !is_own_decision);
     match set.and_then(|set| set.files.last()) {
         Some(last) => record(pool, JobRef { tenant: found.job.tenant, id: last.job }).await,
-        None => Ok(found),
+        None => Ok(Box::pin(disputed_member(pool, &found)).await?.unwrap_or(found)),
     }
+}
+
+/// The member that has the problem of a complete set, if closing that problem is all that is left to decide.
+async fn disputed_member(pool: &Pool, set: &Record) -> Result<Option<Record>, OperationError> {
+    if set.job.status != Status::Completed || set.conditions.set.as_ref().is_none_or(FileSet::is_member) {
+        return Ok(None);
+    }
+    let problem = problems::of_delivery(pool, set.job.tenant, &set.job.delivery_key).await?;
+    let Some(id) = problem.and_then(|problem| problem.job).filter(|id| *id != set.job.id) else { return Ok(None) };
+    let member = record(pool, JobRef { tenant: set.job.tenant, id }).await?;
+    let is_all = member.is_only_a_problem() && set.facts(pool, Reach::OwnFiles).await?.refused().is_empty();
+    Ok(is_all.then_some(member))
 }
 
 /// Returns what was decided, and the sentences that say so.

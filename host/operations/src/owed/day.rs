@@ -294,7 +294,7 @@ async fn fill_in_causes(pool: &Pool, files: &mut [&mut DueFile]) -> Result<(), O
         file.awaits_approval = summary.is_some_and(|job| job.awaits_approval);
         file.rows = file.rows.or(summary.and_then(|job| job.rows));
         file.why = owed_rows(pool, file.state, file.job).await?.or(file.why.take());
-        file.why = best_cause(file.state, file.why.take(), summary.and_then(|job| job.reason.as_ref()));
+        file.why = best_cause(file.state, file.why.take(), summary.and_then(cause_of).as_ref());
     }
     Ok(())
 }
@@ -341,7 +341,13 @@ pub(super) async fn causes_of(
         return Ok(HashMap::new());
     }
     let summaries = jobs::list_by_id(pool, tenant, jobs).await?;
-    Ok(summaries.into_iter().filter_map(|job| Some((job.job, job.reason?))).collect())
+    Ok(summaries.iter().filter_map(|job| Some((job.job, cause_of(job)?))).collect())
+}
+
+/// If the partner's answers conflict, the recorded cause would tell of the refusal alone.
+fn cause_of(job: &jobs::JobSummary) -> Option<String> {
+    let is_disputed = job.standing.as_ref().is_some_and(|one| one.is_disputed);
+    job.reason.clone().or_else(|| is_disputed.then(|| crate::standing::ANSWERS_CONFLICT.to_owned()))
 }
 
 pub(super) fn best_cause(state: FileState, recorded: Option<String>, of_job: Option<&String>) -> Option<String> {

@@ -45,7 +45,7 @@ impl RecoveryPlan {
                 String::new()
             };
             sentences.push(format!(
-                "The restore undid {} that you need to repeat{disabled}.",
+                "The restore undid {}{disabled}. Repeat only those that still apply, because the partner may have answered since.",
                 counted(requests, "user request")
             ));
         }

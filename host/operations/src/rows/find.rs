@@ -202,8 +202,8 @@ async fn describe(pool: &Pool, row: Candidate<'_>) -> Result<Option<FoundRow>, O
     } else {
         format!("The row {with}{name} for {destination_name}")
     };
-    let mut sentence =
-        history::summary(&subject, &history, &verdicts, arrived_twice).unwrap_or_else(|| unsent(&subject, &facts));
+    let mut sentence = history::summary(&subject, &history, &verdicts, now.standing, arrived_twice)
+        .unwrap_or_else(|| unsent(&subject, &facts));
     if let Some(owed) = facts.owed.as_ref().filter(|owed| owed.why.needs_person() && !history.is_empty()) {
         sentence = format!("{sentence} It is now {}.", why_owed(owed.why));
     }

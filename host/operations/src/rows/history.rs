@@ -10,6 +10,7 @@ use waybill_rules::answers::mentions::MENTIONED;
 use waybill_rules::rows::SendRule;
 use waybill_store::Timestamp;
 use waybill_store::answers::read::{UnmatchedRecord, VerdictOfRow};
+use waybill_store::rows::owed::RowStanding;
 use waybill_store::rows::records::{Fate, JobWithRow, RowDecision, RowEntry};
 
 use crate::words::{self, counted};
@@ -92,11 +93,19 @@ pub(super) fn summary(
     subject: &str,
     history: &[RowEvent],
     verdicts: &HashMap<Uuid, VerdictOfRow>,
+    standing: RowStanding,
     arrived_twice: bool,
 ) -> Option<String> {
+    let is_refused = |job: Uuid| verdicts.get(&job).is_some_and(|one| one.result == Some(AnswerResult::Refused));
     let last_of = |states: &[RowState]| history.iter().rposition(|event| states.contains(&event.state));
-    // The answer is the last file that has arrived, and then whatever has happened since.
-    let main = last_of(&[RowState::Delivered])
+    // The answer is the last file that has arrived, and then whatever has happened since. A refused second copy of a
+    // delivered row does not count.
+    let is_kept = |event: &RowEvent| event.state == RowState::Delivered && !event.job.is_some_and(is_refused);
+    let main = history
+        .iter()
+        .rposition(is_kept)
+        .filter(|_| standing == RowStanding::Delivered)
+        .or_else(|| last_of(&[RowState::Delivered]))
         .or_else(|| last_of(&[RowState::Unknown, RowState::Waiting, RowState::Skipped]))
         .or_else(|| last_of(&[RowState::Returned]))?;
     let (answer, latest) = (history.get(main)?, history.last()?);
@@ -107,7 +116,6 @@ pub(super) fn summary(
     if arrived_twice {
         sentences.push("It was unintentionally delivered twice. Tell the partner.".to_owned());
     } else if deliveries > 1 {
-        let is_refused = |job: Uuid| verdicts.get(&job).is_some_and(|one| one.result == Some(AnswerResult::Refused));
         let refused =
             history.iter().filter(|event| event.state == RowState::Delivered && event.job.is_some_and(is_refused));
         let refused = Some(refused.count())

@@ -23,6 +23,9 @@ use crate::row_words::why_owed;
 use crate::standing::Standings;
 use crate::words::bounded;
 
+const WRITTEN_OFF_AND_ACCEPTED: &str = "It was written off, but the partner has also accepted it. Ask them whether they \
+    processed it. If you settled it another way, they may have it twice.";
+
 /// One thing that happened to a row.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct StoryEntry {
@@ -176,13 +179,16 @@ impl Sources<'_> {
             | DecisionKind::ResentRows
             | DecisionKind::WroteOffRows
             | DecisionKind::Checked => None,
+            // The partner may have this row after all, so the decision is told as one about the delivery.
+            DecisionKind::GaveUp if self.standing == RowStanding::InDoubt => Some(decisions::in_words(decision)),
             DecisionKind::GaveUp if self.history.iter().any(is_delivered) => {
                 let earlier = story.iter().rev().filter(|entry| entry.at < decision.at);
                 let mut relevant = earlier
                     .filter(|entry| matches!(entry.kind, StoryKind::Refusal | StoryKind::Return | StoryKind::Decision));
-                let was_open = relevant
-                    .next()
-                    .is_some_and(|last| last.kind != StoryKind::Decision && last.job == Some(decision.job));
+                let is_second_copy = self.standing == RowStanding::Delivered && self.job == Some(decision.job);
+                let was_open = relevant.next().is_some_and(|last| {
+                    last.kind != StoryKind::Decision && last.job == Some(decision.job) && !is_second_copy
+                });
                 was_open.then(|| with_reason(&decision.by, "wrote it off", decision.reason.as_deref()))
             }
             DecisionKind::Approved
@@ -224,6 +230,9 @@ impl Sources<'_> {
             (RowStanding::OnItsWay, _) => {
                 step("Its file has not arrived yet. Its job shows what it is waiting for.", self.job)
             }
+            (RowStanding::InDoubt, _) if self.was_given_up_before_acceptance() => {
+                step(WRITTEN_OFF_AND_ACCEPTED, self.job)
+            }
             (RowStanding::InDoubt, _) => step(
                 &format!("{} Until you know, do not send it another way: they could get it twice.", self.question()),
                 self.job,
@@ -231,13 +240,17 @@ impl Sources<'_> {
             (RowStanding::NotOnRecord, _) if self.facts.is_withdrawn => {
                 step("It is sent if the query returns it again. Skip it before you settle it another way.", None)
             }
-            (RowStanding::WrittenOff, _) if self.verdicts.values().any(|verdict| verdict.is_disputed) => step(
-                "It is written off, but the partner has also accepted it. Ask them whether they processed it. If you \
-                 settled it another way, they may have it twice.",
-                last_job,
-            ),
+            (RowStanding::WrittenOff, _) if self.verdicts.values().any(|verdict| verdict.is_disputed) => {
+                step(WRITTEN_OFF_AND_ACCEPTED, last_job)
+            }
             (RowStanding::Delivered | RowStanding::WrittenOff | RowStanding::NotOnRecord, _) => None,
         }
+    }
+
+    fn was_given_up_before_acceptance(&self) -> bool {
+        let Some((job, verdict)) = self.job.and_then(|job| self.verdicts.get_key_value(&job)) else { return false };
+        let is_earlier = |one: &Decision| verdict.accepted_at.is_some_and(|accepted_at| one.at < accepted_at);
+        self.decisions.iter().any(|one| one.job == *job && one.kind == DecisionKind::GaveUp && is_earlier(one))
     }
 
     /// What to ask about a row that is in doubt, and what to do with the reply. Only a job whose outcome is unknown can

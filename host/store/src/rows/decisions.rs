@@ -306,6 +306,16 @@ pub async fn unknown(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError
     run!(pool, "unknown_rows", query.fetch_one)
 }
 
+/// Those of these keys that no query has returned, as far as the ledgers know.
+pub async fn never_seen(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::rows_never_seen
+           SELECT unknown_rows($1, true) AS "answer!""#,
+        keys
+    );
+    run!(pool, "rows_never_seen", query.fetch_one)
+}
+
 /// Makes jobs wait until a person has confirmed the ledger.
 pub async fn doubt(pool: &Pool, record: i32) -> Result<(), StoreError> {
     let query = sqlx::query!(

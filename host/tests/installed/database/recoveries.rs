@@ -190,6 +190,33 @@ async fn recovery_reports_a_refusal_whose_file_is_gone_and_repeats_no_request_ro
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn jobs_wait_for_a_lost_acceptance_that_had_withdrawn_a_resend() -> anyhow::Result<()> {
+    let acme = bank().await?;
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    acme.ok("waybill job resend a --build-anew --reason lost");
+    let host = dump_while_stopped(&acme, host).await?;
+    answer(&acme, "found", "file,row,result,reason\n1.csv,1,accepted,\n").await?;
+    acme.until("cat data/journal-*/*.jsonl", "refusing_answer").await?;
+    host.stop();
+    assert!(acme.server.collect("/out/found"));
+
+    let _host = restore(&acme).await?;
+    recover(&acme).says(0, &[]);
+    add(&acme, 3);
+    let next = acme.create("b");
+    // Jobs would go on after this fetch, if no answer were missing.
+    acme.ok("waybill answer fetch acme --wait");
+    acme.run("waybill status").says(4, &["out/found"]);
+    answer(&acme, "again", "file,row,result,reason\n1.csv,1,accepted,\n").await?;
+    let lost = acme.ok("waybill answer list --needs-person --json").json()["items"][0]["answer"].clone();
+    acme.ok(&format!("waybill answer dismiss {lost} --reason 'they have sent it again'"));
+    acme.becomes(&next, "Completed").await?;
+    assert_eq!(ids(&acme, "2"), [3]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_serial_number_of_a_refused_file_can_be_reused_even_across_a_restore() -> anyhow::Result<()> {
     let acme = bank().await?;
     let host = acme.host().await?;

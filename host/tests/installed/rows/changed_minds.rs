@@ -43,6 +43,10 @@ fn advice(acme: &SftpPartner, key: &str) -> Value {
     acme.ok(&format!("waybill job explain {key} --json")).json()["recommended"].clone()
 }
 
+fn follow_advice(acme: &SftpPartner, key: &str) {
+    acme.ok(&advice(acme, key)["command"].as_str().unwrap().replace("WHY", "asked").replace("YOU", "rosa"));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn only_a_later_acceptance_withdraws_the_resend_of_a_lost_file() -> anyhow::Result<()> {
     let acme = bank("").await?;
@@ -81,7 +85,7 @@ async fn a_lost_file_counts_once_and_awaits_no_answer_until_it_turns_up() -> any
     acme.until("waybill status", "may have arrived twice").await?.says(4, &["Disputed: acme, a"]);
     acme.explain("b").says(0, &["2 rows arrived twice"]);
     assert_eq!(totals(&acme, &zone), json!([["delivered", 2, 5, ["50"]]]));
-    acme.ok(&advice(&acme, "a")["command"].as_str().unwrap().replace("WHY", "told").replace("YOU", "rosa"));
+    follow_advice(&acme, "a");
     acme.ok("waybill status").says(0, &[GREEN]);
     Ok(())
 }
@@ -93,9 +97,10 @@ async fn an_acceptance_withdraws_the_retry_of_a_refused_file_but_not_of_a_row_re
     acme.delivered("a").await?;
     report(&acme, "a", "RJCT FF01", &[]).await?;
     acme.until("waybill partner show acme", "refused 2 rows").await?;
+    acme.until("waybill status", "Disputed").await?;
     acme.ok("waybill job retry a --reason corrected");
     report(&acme, "a", "ACSC", &[]).await?;
-    acme.run("waybill status").says(4, &["acme, a"]);
+    acme.run("waybill status").says(4, &["acme, a"]).omits(&["refused this file"]);
     acme.ok("waybill job give-up a --reason 'they have processed it'; waybill status").says(0, &[GREEN]);
     add(&acme, 3);
     add(&acme, 4);
@@ -149,9 +154,12 @@ async fn a_file_that_waits_for_approval_is_not_sent_once_its_rows_turn_out_to_be
     let checksum = bob.get("/v1/jobs/b/files").at("/checksum_to_approve");
     report(&acme, "a", "ACCP", &[]).await?;
     acme.run("waybill status").says(4, &["Disputed: acme, a"]);
+    acme.ok("waybill job explain b").says(0, &["cannot be sent"]).omits(&["job approve"]);
     bob.post("/v1/jobs/b/approvals", &json!({ "reason": "right", "checksum": checksum }));
     acme.becomes("b", "Rejected").await?;
     assert_eq!(acme.publishes("b"), 0);
+    acme.explain("b").omits(&["2 rows are owed"]);
+    acme.run("waybill partner balance acme").says(0, &["2 delivered", "0 owed"]);
     Ok(())
 }
 
@@ -166,6 +174,84 @@ async fn a_lost_set_is_found_as_a_whole() -> anyhow::Result<()> {
     add(&acme, 5);
     acme.delivered("b").await?;
     assert_eq!((ids(&acme, "b-1"), state(&acme, "a")), (vec![5], "delivered".to_owned()));
+
+    // The key of a set names its manifest, which has no rows.
+    acme.ok("waybill job resend b --build-anew --reason lost");
+    acme.ok("waybill answer add --job b --result accepted --reason phoned");
+    add(&acme, 6);
+    acme.delivered("c").await?;
+    assert_eq!(ids(&acme, "c-1"), [6]);
+
+    report(&acme, "c-1.csv", "RJCT FF01", &[]).await?;
+    acme.until("waybill status", "Disputed").await?;
+    acme.ok("waybill job retry c --reason corrected");
+    report(&acme, "c-1.csv", "ACSC", &[]).await?;
+    acme.explain("c").says(0, &["give this job up"]);
+    acme.ok("waybill job give-up c --reason 'they have processed it'");
+    acme.until("waybill status", GREEN).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_acceptance_stops_a_waiting_copy_and_two_accepted_copies_need_a_person() -> anyhow::Result<()> {
+    let acme = bank("keep_files = '1h'").await?;
+    let _host = acme.host().await?;
+    let accept = |job: &str| acme.ok(&format!("waybill answer add --job {job} --result accepted --reason phoned"));
+    acme.delivered("a").await?;
+    acme.ok("waybill partner disable acme --reason maintenance; waybill job resend a --name copy.csv --reason lost");
+    accept("a");
+    acme.ok("waybill partner resume acme --reason done");
+    acme.becomes("a/resend-1", "Rejected").await?;
+    acme.run("waybill status").says(4, &["a/resend-1", "accepted the first copy"]);
+    follow_advice(&acme, "a/resend-1");
+
+    // A person who resends it now knows of the acceptance.
+    acme.ok("waybill job resend a --name archive.csv --reason 'for their archive' --wait");
+    accept("a/resend-2");
+    acme.until("waybill status", GREEN).await?;
+
+    add(&acme, 3);
+    acme.delivered("b").await?;
+    acme.ok("waybill job resend b --name second.csv --reason lost --wait");
+    accept("b");
+    acme.until("waybill status", GREEN).await?;
+    accept("b/resend-1");
+    acme.until("waybill status", "arrived twice").await?.says(4, &["Disputed: acme, b"]);
+    acme.run("waybill partner balance acme").says(0, &["3 delivered"]);
+    follow_advice(&acme, "b");
+    assert_eq!(acme.publishes("copy"), 0);
+    acme.until("waybill status", GREEN).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn copies_are_stopped_and_reported_without_a_ledger_too() -> anyhow::Result<()> {
+    let acme = bank("keep_files = '1h'").await?;
+    acme.ok(&format!("sed -i '/^row_key\\|^send\\|^amount\\|^currency/d' {DESTINATIONS}"));
+    let _host = acme.host().await?;
+    let accept = |job: &str| acme.ok(&format!("waybill answer add --job {job} --result accepted --reason phoned"));
+    acme.delivered("a").await?;
+    acme.ok("waybill job resend a --name second.csv --reason lost --wait");
+    acme.ok("waybill partner disable acme --reason maintenance; waybill job resend a --name third.csv --reason lost");
+    accept("a/resend-1");
+    accept("a");
+    acme.ok("waybill partner resume acme --reason done");
+    acme.becomes("a/resend-2", "Rejected").await?;
+    for job in ["a", "a/resend-2"] {
+        follow_advice(&acme, job);
+    }
+    acme.until("waybill status", GREEN).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_row_tells_that_its_file_was_given_up_before_the_partner_accepted_it() -> anyhow::Result<()> {
+    let acme = bank("").await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    report(&acme, "a", "RJCT FF01", &[]).await?;
+    acme.until("waybill status", "Disputed").await?;
+    acme.ok("waybill job give-up a --rows written-off --reason 'paid by hand'");
+    report(&acme, "a", "ACSC", &[]).await?;
+    acme.ok("waybill row find 1").says(0, &["paid by hand", "they may have it twice"]).omits(&["row resend"]);
+    acme.run("waybill status").says(4, &["acme, a"]);
     Ok(())
 }
 
@@ -188,6 +274,7 @@ async fn a_file_that_is_refused_as_a_duplicate_is_retried_only_after_a_warning()
     acme.until("waybill status", "Disputed").await?;
     let advised = advice(&acme, "a");
     assert!(advised["advice"].as_str().unwrap().contains("ask whether") && advised["action"].is_null(), "{advised}");
+    acme.ok("waybill job explain a --full").says(0, &["ask whether"]);
     let at_terminal = |reply: &str| {
         acme.run(&format!("echo {reply} | SHELL=/bin/bash script -qec 'waybill job retry a --reason again' /dev/null"))
     };
@@ -230,7 +317,7 @@ async fn a_refusal_of_the_second_copy_is_no_reason_to_pay_a_row_again() -> anyho
         acme.until("waybill status", "acme, b").await?;
         let standing =
             |key: u32| acme.ok(&format!("waybill row find {key} --json")).json()["rows"][0]["standing"].clone();
-        assert_eq!([2, 3].map(standing), ["in_doubt", "refused"]);
+        assert_eq!([2, 3].map(standing), ["delivered", "refused"]);
         acme.ok("waybill job retry b --reason corrected");
         assert_eq!(next_file(&acme, "c").await?, [3]);
 
@@ -238,7 +325,7 @@ async fn a_refusal_of_the_second_copy_is_no_reason_to_pay_a_row_again() -> anyho
         assert!(story["recommended"]["advice"].as_str().unwrap().contains("Ask"), "{story}");
         acme.ok(&story["dismissal"].as_str().unwrap().replace("WHY", "asked").replace("YOU", "rosa"));
         acme.until("waybill status", GREEN).await?;
-        assert_eq!(standing(2), "in_doubt");
+        acme.ok("waybill row find 2").says(0, &["was delivered in the file a.csv"]).omits(&["wrote it off", "Next:"]);
     }
     Ok(())
 }

@@ -81,7 +81,7 @@ async fn jobs_wait_after_a_skip_with_a_key_that_a_spreadsheet_has_rounded() -> a
     let _host = acme.host().await?;
     let whole = skip(&format!("99999999998\\n{}\\n7", UUID.replace('-', "")));
     assert_eq!((&whole["not_returned"], &whole["awaits_confirmation"]), (&1.into(), &false.into()));
-    for rounded in ["1E+11", "1,23457E+18", "1234567890123450000"] {
+    for rounded in ["1E+11", "1,23457E+18", "1234567890123450000", "1E+11", "1234567890123450000"] {
         let skipped = skip(&format!("99999999998\\n{rounded}"));
         assert_eq!((&skipped["misspelt_keys"][0][0], &skipped["awaits_confirmation"]), (&rounded.into(), &true.into()));
         acme.ok("waybill partner resume acme --rows-complete --reason checked");

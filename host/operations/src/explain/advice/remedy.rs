@@ -132,6 +132,11 @@ fn of_state(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
 }
 
 fn queued(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
+    if let Some(obstacle) = record.conditions.keyed.obstacle.filter(|_| record.conditions.file_to_approve().is_some()) {
+        let rows = if record.withholds_rows() { ", and keep its rows owed" } else { "" };
+        let advice = format!("This file cannot be sent. {} Give it up{rows}.", obstacle.sentence());
+        return Some((advice, super::way_out(record)));
+    }
     if record.conditions.file_to_approve().is_some_and(kept_file::has_earlier_content) {
         let advice = "Give it up. Approve it only if the partner should get the same content twice.";
         return Some((advice.to_owned(), super::way_out(record)));
@@ -312,6 +317,10 @@ fn unsent(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
              job. Then give this one up.",
         )),
         (Some("nothing_to_send"), _) => None,
+        (Some("rows_moved_on"), _) if record.conditions.resends.is_some() => Some((
+            "Ask the partner whether they still need a copy, and give this one up.".to_owned(),
+            super::way_out(record),
+        )),
         _ if record.family.jobs().len() > 1 => replace(record, steps),
         (None, _) => Some(steps.create("If the file is still needed, create a new job.")),
         (Some("too_late"), _) => Some(steps.create("If the partner still wants the file, create a new job.")),

@@ -192,6 +192,13 @@ pub(super) fn step_to_send_rows_again(record: &Record) -> Option<Step> {
 
 /// The step to recommend if it depends on the owed rows, and not on the file.
 pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
+    if let Some(why) = record.contradiction_by_acceptance() {
+        let resend = if record.withholds_rows() { ", and resend by key only the rows that they lack" } else { "" };
+        let advice = format!(
+            "{why} Ask the partner what they have processed{resend}. Then give this job up, which sends nothing."
+        );
+        return Some(Step::new(Action::Dismiss((&record.job).into()), &advice));
+    }
     let (rows, job) = (record.rows.as_ref()?, &record.job);
     if job.status == Status::Queued && record.conditions.keyed.waits.is_some_and(RowsWait::is_question) {
         let action = Action::AnswerQuestion { tenant: job.tenant, destination: job.destination };
@@ -199,13 +206,6 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
             action,
             "Answer the question about the ledger. The partner's details show what changed.",
         ));
-    }
-    if let Some(why) = record.contradiction_by_acceptance() {
-        let advice = format!(
-            "{why} Ask the partner what they have processed, and resend by key only the rows that they lack. Then give \
-             this job up, which sends nothing."
-        );
-        return Some(Step::new(Action::Dismiss(job.into()), &advice));
     }
     if record.is_refused_manifest() {
         let (attempt, to) = (job.attempt, Outcome::NotDelivered);
