@@ -26,7 +26,7 @@ class Payment:
             return "written_off"
         if not (line := self.holder()):
             return "owed"
-        if line.is_refused_copy() and any(other.counts_as_accepted() for other in self.lines):
+        if any(earlier.counts_as_accepted() and not earlier.is_to_be_repeated for earlier in self.lines):
             return "delivered"
         if line.is_refused_copy() or (line.file.has_both_results and not line.refused):
             return "in_doubt"
