@@ -2,10 +2,11 @@
 
 use ::csv::{ReaderBuilder, StringRecord, Trim};
 
-use super::keys::{Key, MOST_KEYS};
 use crate::error::OperationError;
 use crate::words::{counted, grouped};
 
+/// One request names at most this many rows.
+pub const MOST_KEYS: usize = 200_000;
 pub const MOST_KEY_BYTES: usize = 8 << 20;
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
@@ -19,7 +20,7 @@ pub(super) fn heading(place: usize) -> String {
 }
 
 /// Reads one key from each line. If the first line names the key's columns, the file may have other columns too.
-pub(super) fn read(row_key: &[String], text: &str) -> Result<Vec<Key>, OperationError> {
+pub(super) fn read(row_key: &[String], text: &str) -> Result<Vec<Vec<String>>, OperationError> {
     let refuse = |why: String| OperationError::invalid(format!("the list of keys {why}; nothing was done"));
     if text.len() > MOST_KEY_BYTES {
         return Err(refuse(format!("has more than {} MiB, so split it", MOST_KEY_BYTES >> 20)));
@@ -80,7 +81,7 @@ pub(super) fn read(row_key: &[String], text: &str) -> Result<Vec<Key>, Operation
         if keys.len() == MOST_KEYS {
             return Err(refuse(format!("has more than {} keys, so split it", grouped(MOST_KEYS as u64))));
         }
-        let mut key: Key = places.iter().filter_map(|place| line.get(*place)).map(str::to_owned).collect();
+        let mut key: Vec<String> = places.iter().filter_map(|place| line.get(*place)).map(str::to_owned).collect();
         // The rows of several queries can have keys of different lengths.
         key.retain(|value| !(is_own_table && value.is_empty()));
         if key.is_empty() {

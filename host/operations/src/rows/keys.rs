@@ -14,13 +14,11 @@ use waybill_store::rows::records::Record;
 use waybill_store::rows::search;
 use waybill_store::{Pool, StoreError};
 
-use super::key_file;
+use super::key_file::{self, MOST_KEYS};
 use crate::csv::without_apostrophe;
 use crate::error::OperationError;
 use crate::words::{counted, grouped};
 
-/// One request names at most this many rows.
-pub const MOST_KEYS: usize = 200_000;
 /// A message names at most this many keys.
 const MOST_NAMED: usize = 10;
 const CHUNK_KEYS: usize = 10_000;
