@@ -498,7 +498,7 @@ export async function finance(page) {
   assert(await closed.getByRole('checkbox').isChecked());
   await sees(page, /today's values/);
   await fitsEachScreen(page, 'refused-rows');
-  assert.match(await download(page), /"payee","number"\r\n2,20,"EUR",.*"'=Corrected","PO-4712"/);
+  assert.match(await download(page), /"payee","number",Row key\r\n2,20,"EUR",.*"'=Corrected","PO-4712"/);
   await press(page, 'Retry selected…');
   await confirm(page, { Reason: 'They have a new account' }, /^Done.*1 refused row \(total 20 EUR\)/s);
   await sees(closed, 'retried');

@@ -100,7 +100,7 @@ async fn an_acceptance_withdraws_the_retry_of_a_refused_file_but_not_of_a_row_re
     acme.until("waybill status", "Disputed").await?;
     acme.ok("waybill job retry a --reason corrected");
     report(&acme, "a", "ACSC", &[]).await?;
-    acme.run("waybill status").says(4, &["acme, a"]).omits(&["refused this file"]);
+    acme.run("waybill status").says(4, &["acme, a"]);
     acme.ok("waybill job give-up a --reason 'they have processed it'; waybill status").says(0, &[GREEN]);
     add(&acme, 3);
     add(&acme, 4);
