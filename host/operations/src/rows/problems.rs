@@ -94,7 +94,7 @@ async fn verdicts(pool: &Pool, files: &[Uuid], skip: u32, most: u16) -> Result<V
     Ok(rows)
 }
 
-/// The partner's words for a row can be a label or a line number. They are its key only if they give the row's id.
+/// A partner may identify a row by a label or a line number. That counts as its key only if it hashes to the row's id.
 fn true_keys(records: &[Record], rows: &[RowVerdict]) -> BTreeMap<Uuid, Key> {
     let secrets: Vec<_> = records.iter().map(|record| RowSecret::new(&record.secret.0)).collect();
     let key_of = |row: &RowVerdict| {
