@@ -3,6 +3,9 @@
 --
 -- That needs nobody if the decision rested only on what the acceptance has disproved, and no other file has the rows.
 -- In every other case the delivery also needs attention.
+--
+-- Two other answers cancel such a decision until a file has taken the rows: the first refusal in a file that was thought
+-- lost, and an unmatched acceptance that may be about the file. Both need attention.
 
 CREATE FUNCTION last_acceptance_of(of_job uuid) RETURNS timestamptz
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
@@ -76,6 +79,57 @@ END $$;
 COMMENT ON FUNCTION report_accepted_copies IS
     'Reports a contradiction if the partner has accepted both a kept file and its resend, unless the person who '
     'requested the resend knew of the first acceptance. `job` is either of the two.';
+
+CREATE FUNCTION cancel_pending_resend(job export_jobs, decided_before timestamptz) RETURNS boolean
+LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    PERFORM cancel_sending_again(file, pending.keys)
+    FROM unnest(job || ARRAY(SELECT one.job FROM jobs_of_set(set_of(job)) AS one WHERE (one.job).id <> job.id)) AS file,
+         LATERAL (
+             SELECT array_agg(marked.key) AS keys
+             FROM rows_marked_to_send_again(file) AS marked
+             WHERE marked.decided_at < decided_before
+               AND (SELECT true FROM row_entries WHERE key = marked.key AND is_current LIMIT 1) IS NULL
+         ) AS pending
+    WHERE pending.keys IS NOT NULL;
+    RETURN FOUND;
+END $$;
+COMMENT ON FUNCTION cancel_pending_resend IS
+    'Cancels the decisions to send again those rows of a job''s file or set that no later file has taken. Returns '
+    'whether there were any.';
+
+CREATE FUNCTION heed_unmatched_acceptance(answer answers) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
+DECLARE
+    job export_jobs;
+BEGIN
+    FOR job IN
+        SELECT *
+        FROM export_jobs
+        WHERE id = ANY (ARRAY(
+            SELECT unnest(fitting_jobs)
+            FROM answer_parts AS part
+            WHERE answer_id = answer.id
+              AND job_id IS NULL
+              AND (
+                  file_result IN ('accepted', 'partly_accepted') OR counted_accepted > 0
+                  OR (SELECT true FROM answer_rows WHERE part_id = part.id AND result = 'accepted' LIMIT 1)
+              )
+        ))
+    LOOP
+        CONTINUE WHEN is_replaced_by_later_files(job) IS NOT TRUE;
+        PERFORM FROM row_records WHERE destination_id = job.destination_id ORDER BY id FOR NO KEY UPDATE;
+        CONTINUE WHEN NOT cancel_pending_resend(job, answer.read_at);
+        PERFORM announce_contradiction(
+            job.id,
+            'An acceptance that is not matched yet may be about this file. Its rows are not sent again unless a person '
+            'repeats that decision.',
+            false, true, 'Completed'
+        );
+    END LOOP;
+END $$;
+COMMENT ON FUNCTION heed_unmatched_acceptance IS
+    'Keeps the rows of each file that an unmatched acceptance may be about from being sent again, and reports that as '
+    'a contradiction.';
 
 CREATE FUNCTION heed_late_acceptance(job export_jobs, verdict job_answers, is_reported boolean) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$

@@ -340,6 +340,7 @@ BEGIN
       )
     ORDER BY id
     FOR NO KEY UPDATE;
+    PERFORM public.heed_unmatched_acceptance(answers) FROM public.answers WHERE id = of_answer AND needs_person;
     UPDATE public.answer_parts
     SET refused_at = clock_timestamp()
     WHERE answer_id = of_answer AND job_id IS NOT NULL AND refusals > 0 AND refused_at IS NULL;

@@ -192,16 +192,24 @@ DECLARE
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
     earlier job_answers := (SELECT one FROM job_answers AS one WHERE job_id = of_job);
     updated job_answers := jsonb_populate_record(earlier, verdict);
+    is_found boolean;
 BEGIN
     DELETE FROM pending_verdicts WHERE job_id = of_job;
     IF NOT FOUND THEN
         RETURN;
     END IF;
+    -- The file was thought lost, and the partner's first decision about it refuses something.
+    is_found := CASE
+        WHEN coalesce(earlier.result, 'received') = 'received' AND coalesce(earlier.refused_rows, 0) = 0
+            AND (updated.result IN ('refused', 'partly_accepted') OR updated.refused_rows > 0)
+        THEN is_given_up_as_lost(job)
+    END;
     -- A second acceptance may change nothing in the verdict, and still come after a decision.
     PERFORM heed_late_acceptance(
         job, updated,
         change = 'raised' AND updated.result = 'partly_accepted' AND (updated.is_disputed OR updated.disputed_rows > 0)
     );
+    PERFORM cancel_pending_resend(job, 'infinity') WHERE is_found;
     -- An unchanged verdict needs no write, unless the job has lost all its answers and the verdict must be deleted.
     IF change = 'none' AND EXISTS (SELECT FROM parts_of_job(of_job)) THEN
         RETURN;

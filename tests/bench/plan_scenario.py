@@ -250,6 +250,13 @@ def changed_minds(partner: Partner) -> Iterator[str]:
     partner.answer(f"status-{again}.1", {str(key): "ok" if key % 2 else "refused" for key in keys})
     partner.look_at(again, keys)
 
+    yield "the partner refuses rows of a file that was thought lost, and they are written off"
+    keys = partner.add()
+    lost = partner.export(partner.size)
+    decide("job", "resend", lost, "--build-anew")
+    partner.answer(f"status-{lost}.1", {str(key): "ok" if key % 2 else "refused" for key in keys})
+    decide("job", "give-up", lost, "--rows", "written-off")
+
     yield "refused rows are accepted in the next file"
     keys = partner.add()
     first = partner.export(partner.size)

@@ -16,12 +16,12 @@ use waybill_store::owed::findings::{self, RecordedFinding};
 use waybill_store::owed::problems::{self, FileState, Problem};
 use waybill_store::{self as store, DestinationState, Pool, StoreError, Timestamp};
 
-use super::day::{best_cause, causes_of, needs_cause, owed_rows};
+use super::day::{best_cause, cause_in_answers, causes_of, needs_cause, owed_rows};
 use super::snoozes::Snoozes;
 use super::{conditions, open_concerns};
 use crate::error::OperationError;
 use crate::explain;
-use crate::standing::{self, Standings};
+use crate::standing::Standings;
 
 /// The most problems of one state that are listed.
 pub(super) const MOST_OF_A_STATE: u16 = 50;
@@ -169,10 +169,9 @@ pub(crate) async fn fill_in_causes(pool: &Pool, listed: &mut [Problem]) -> Resul
         let lacking = listed.iter().filter(|one| one.tenant == tenant && needs_cause(one.state, one.why.as_deref()));
         causes.extend(causes_of(pool, tenant, &lacking.filter_map(|one| one.job).collect::<Vec<_>>()).await?);
     }
-    let answered = listed.iter().filter(|one| one.state == FileState::RowsRefused).filter_map(|one| one.job);
-    let answered: Vec<_> = answered.collect();
-    let standings = Standings::read(pool, &answered).await?;
-    causes.extend(answered.iter().filter_map(|job| Some((*job, standing::sentences(&standings.of(*job)?)))));
+    let answered = listed.iter().filter(|one| matches!(one.state, FileState::RowsRefused | FileState::Contradicted));
+    let standings = Standings::read(pool, &answered.clone().filter_map(|one| one.job).collect::<Vec<_>>()).await?;
+    causes.extend(answered.filter_map(|one| Some((one.job?, cause_in_answers(one.state, &standings.of(one.job?)?)?))));
     for one in listed {
         one.why = owed_rows(pool, one.state, one.job).await?.or(one.why.take());
         one.why = best_cause(one.state, one.why.take(), one.job.and_then(|job| causes.get(&job)));

@@ -10,6 +10,7 @@ use uuid::Uuid;
 use waybill_rules::shown::literal;
 use waybill_rules::stored_text::{PLUGIN_ERROR, UPLOAD_FAILED};
 use waybill_rules::zone::Zone;
+use waybill_store::answers::summaries::Standing;
 use waybill_store::owed::days::{self, Cause, DueFile, Grouping, Plan, Present};
 use waybill_store::{Pool, Timestamp, retirements};
 
@@ -174,9 +175,7 @@ async fn explain(pool: &Pool, mut files: Vec<&mut DueFile>) -> Result<(), Operat
     let standings = Standings::read(pool, &jobs).await?;
     for file in files {
         file.standing = file.job.and_then(|job| standings.of(job));
-        if file.state == FileState::RowsRefused {
-            file.why = file.standing.as_ref().map(standing::sentences).or(file.why.take());
-        }
+        file.why = file.standing.as_ref().and_then(|one| cause_in_answers(file.state, one)).or(file.why.take());
     }
     Ok(())
 }
@@ -294,7 +293,7 @@ async fn fill_in_causes(pool: &Pool, files: &mut [&mut DueFile]) -> Result<(), O
         file.awaits_approval = summary.is_some_and(|job| job.awaits_approval);
         file.rows = file.rows.or(summary.and_then(|job| job.rows));
         file.why = owed_rows(pool, file.state, file.job).await?.or(file.why.take());
-        file.why = best_cause(file.state, file.why.take(), summary.and_then(cause_of).as_ref());
+        file.why = best_cause(file.state, file.why.take(), summary.and_then(|job| job.reason.as_ref()));
     }
     Ok(())
 }
@@ -341,13 +340,15 @@ pub(super) async fn causes_of(
         return Ok(HashMap::new());
     }
     let summaries = jobs::list_by_id(pool, tenant, jobs).await?;
-    Ok(summaries.iter().filter_map(|job| Some((job.job, cause_of(job)?))).collect())
+    Ok(summaries.into_iter().filter_map(|job| Some((job.job, job.reason?))).collect())
 }
 
-/// If the partner's answers conflict, the recorded cause would tell of the refusal alone.
-fn cause_of(job: &jobs::JobSummary) -> Option<String> {
-    let is_disputed = job.standing.as_ref().is_some_and(|one| one.is_disputed);
-    job.reason.clone().or_else(|| is_disputed.then(|| crate::standing::ANSWERS_CONFLICT.to_owned()))
+/// The cause according to all of the partner's answers. The recorded cause may tell only of the first.
+pub(super) fn cause_in_answers(state: FileState, answers: &Standing) -> Option<String> {
+    if state == FileState::RowsRefused {
+        return Some(standing::sentences(answers));
+    }
+    (state == FileState::Contradicted && answers.is_disputed).then(|| standing::ANSWERS_CONFLICT.to_owned())
 }
 
 pub(super) fn best_cause(state: FileState, recorded: Option<String>, of_job: Option<&String>) -> Option<String> {

@@ -20,7 +20,7 @@ async fn bank(rules: &str) -> anyhow::Result<SftpPartner> {
 }
 
 /// The bank reports on a file, and on single rows as in `2 RJCT AC04`. The file's status can have a reason code too.
-async fn report(acme: &SftpPartner, file: &str, status: &str, rows: &[&str]) -> anyhow::Result<()> {
+async fn report(acme: &SftpPartner, file: &str, status: &str, rows: &[&str]) -> anyhow::Result<String> {
     let with_reason = |element: &str, text: &str| {
         let (status, code) = text.split_once(' ').unwrap_or((text, "NARR"));
         format!("<{element}>{status}</{element}><StsRsnInf><Rsn><Cd>{code}</Cd></Rsn></StsRsnInf>")
@@ -36,7 +36,7 @@ async fn report(acme: &SftpPartner, file: &str, status: &str, rows: &[&str]) -> 
         with_reason("GrpSts", status),
         rows.iter().map(row).collect::<Vec<_>>().concat()
     );
-    answer(acme, &format!("{}.xml", uuid::Uuid::new_v4()), document).await.map(drop)
+    answer(acme, &format!("{}.xml", uuid::Uuid::new_v4()), document).await
 }
 
 fn advice(acme: &SftpPartner, key: &str) -> Value {
@@ -66,6 +66,54 @@ async fn only_a_later_acceptance_withdraws_the_resend_of_a_lost_file() -> anyhow
     report(&acme, "a", "RCVD", &[]).await?;
     assert_eq!(next_file(&acme, "c").await?, [1, 2]);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_refusal_shows_that_a_file_was_not_lost_so_its_rows_wait_for_a_new_decision() -> anyhow::Result<()> {
+    let acme = bank("").await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    acme.ok("waybill job resend a --build-anew --reason lost");
+    report(&acme, "a", "RJCT AM05", &[]).await?;
+    add(&acme, 3);
+    add(&acme, 4);
+    assert_eq!(next_file(&acme, "b").await?, [3, 4]);
+    acme.until("waybill status", "Disputed: acme, a").await?;
+    assert!(advice(&acme, "a")["advice"].as_str().unwrap().contains("ask whether they have processed it"));
+
+    acme.ok("waybill job resend b --build-anew --reason lost");
+    report(&acme, "b", "PART", &["4 RJCT AC04"]).await?;
+    add(&acme, 5);
+    assert_eq!(next_file(&acme, "c").await?, [5]);
+    assert_eq!(state(&acme, "b"), "rows_refused");
+
+    // These decisions rest on the refusals, so it changes nothing that the partner repeats those.
+    acme.ok("waybill job retry a --reason 'not processed'; waybill job retry b --reason corrected");
+    report(&acme, "a", "RJCT AM05", &["1 RJCT AM05"]).await?;
+    report(&acme, "b", "PART", &["4 RJCT AC04"]).await?;
+    assert_eq!(next_file(&acme, "d").await?, [1, 2, 4]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_unmatched_acceptance_that_may_be_about_a_lost_file_keeps_its_rows_back() -> anyhow::Result<()> {
+    let acme = bank("").await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    add(&acme, 3);
+    // This key is also the name of the first file, so an answer that quotes it fits both.
+    acme.delivered("a.csv").await?;
+    acme.ok("waybill job resend a --build-anew --reason lost");
+    let answer = report(&acme, "a.csv", "ACCP", &[]).await?;
+    add(&acme, 4);
+    assert_eq!(next_file(&acme, "b").await?, [4]);
+    acme.until("waybill status", "Disputed: acme, a").await?.says(4, &["not matched"]);
+
+    acme.ok("waybill job resend a --build-anew --reason 'they still lack it'");
+    acme.ok("waybill job give-up a --rows owed --reason asked");
+    acme.ok(&format!("waybill answer tie {answer} --job a.csv --reason asked"));
+    assert_eq!(next_file(&acme, "c").await?, [1, 2]);
+    acme.until("waybill status", GREEN).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -100,7 +148,7 @@ async fn an_acceptance_withdraws_the_retry_of_a_refused_file_but_not_of_a_row_re
     acme.until("waybill status", "Disputed").await?;
     acme.ok("waybill job retry a --reason corrected");
     report(&acme, "a", "ACSC", &[]).await?;
-    acme.run("waybill status").says(4, &["acme, a"]);
+    acme.run("waybill status").says(4, &["acme, a", "answers conflict"]).omits(&["refused this file"]);
     acme.ok("waybill job give-up a --reason 'they have processed it'; waybill status").says(0, &[GREEN]);
     add(&acme, 3);
     add(&acme, 4);
