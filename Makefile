@@ -108,7 +108,7 @@ fuzz: ## Our parsers and the readers of answers on random input, each for MINUTE
 	@FUZZ_SEED=$(or $(SEED),$$SRANDOM) FUZZ_SECONDS=$$((60 * $(or $(MINUTES),1))) tests/long.sh $(addprefix -p ,waybill-tests waybill-remote waybill-source pain002-answers x12-answers csv-answers json-answers xml-answers camt054-answers nacha-answers fixed-width-answers) fuzz::
 
 mysql-check: ## The tests that use MariaDB, with conda-forge's MySQL in its place.
-	@programs=$$(tests/setup.sh mysql); TEST_MYSQL=$$programs tests/long.sh mysql
+	@programs=$$(tests/setup.sh mysql); TEST_MYSQL=$$programs tests/long.sh --run-ignored all mysql
 
 large-object-check: ## A file of more than 5 GiB, in parts to MinIO. Needs micromamba and 11 GiB of disk.
 	@tests/setup.sh stores

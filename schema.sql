@@ -2125,6 +2125,9 @@ CREATE TABLE row_batches (
     reads_since timestamp with time zone,
     -- True if rows became due during the build, so that it may have passed over some of them. Otherwise null.
     may_lack_due_rows boolean,
+    -- This says what kept a build's query from reading old rows: watermark, period or none. A skip has none if it
+    -- records that a person lets the query read purged rows. It is null for other batches, and for builds before 0.7.0.
+    lower_bound text,
     CONSTRAINT ck_row_batches_kind CHECK (
 CASE kind
     WHEN 'file'::text THEN ((num_nonnulls(job_id, attempt_id) = 2) AND (num_nonnulls(decided_by, reason) = 0))

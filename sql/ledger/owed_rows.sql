@@ -130,12 +130,32 @@ COMMENT ON FUNCTION mark_owed_rows_seen IS
     'still owed, the selected version becomes the owed one. The row becomes due, unless it is blocked or the batch is '
     'a skip.';
 
-CREATE FUNCTION owed_row_is_blocked(owed_row row_debts, offered_digest bigint) RETURNS boolean LANGUAGE sql IMMUTABLE
-    RETURN (owed_row).why = 'unsure' OR ((owed_row).why IN ('held', 'late') AND (owed_row).digest = offered_digest);
+CREATE FUNCTION has_related_ledger(of_batch bigint) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT count(*) > 1
+        FROM row_records
+        WHERE retired_at IS NULL
+          AND send <> 'all'
+          AND destination_id = (
+              SELECT destination_id FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch)
+          )
+    );
+END $$;
+COMMENT ON FUNCTION has_related_ledger IS
+    'True if a batch''s destination filters several queries, such as invoices and their lines.';
+
+CREATE FUNCTION owed_row_is_blocked(owed_row row_debts, offered_digest bigint) RETURNS boolean LANGUAGE sql STABLE
+    RETURN CASE
+        WHEN (owed_row).why NOT IN ('held', 'late') THEN (owed_row).why = 'unsure'
+        WHEN (owed_row).digest = offered_digest THEN true
+        ELSE (owed_row).why = 'held' AND has_related_ledger((owed_row).batch_id)
+    END;
 COMMENT ON FUNCTION owed_row_is_blocked IS
     'True if no build may take an owed row, where `offered_digest` is the digest of the values that the query has '
     'returned. A row that may have been sent already is always blocked. One that is on hold or late is blocked until '
-    'its values change.';
+    'its values change. With several queries, a change does not end a hold, because the corrected row would be sent '
+    'without the rows that it belongs to.';
 
 CREATE FUNCTION arrived_rows(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN

@@ -32,8 +32,8 @@ COMMENT ON FUNCTION why_ledger_waits IS
     'database was restored or has failed over. other_receiver: the destination delivers to another account or folder. '
     'earlier_files: the ledger may lack rows that were sent or written off. Any other code is a question that a person '
     'has yet to answer (row_records.question). other_source: the query reads another database. other_key_type: the '
-    'key''s columns have other types. takeover: this destination may replace an earlier one. purged: a new scope could '
-    'select rows that were sent and then purged from the ledger.';
+    'key''s columns have other types. takeover: this destination may replace an earlier one. purged: a new scope, or a '
+    'query that has lost its watermark, could select rows that were sent and then purged from the ledger.';
 
 CREATE FUNCTION active_receiver(destination uuid) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN

@@ -124,3 +124,40 @@ END $$;
 COMMENT ON FUNCTION may_read_purged_rows IS
     'True if the watermark of a new scope would start at 1970 although the ledger was purged, and no person has '
     'allowed that. The query could then return purged rows, which would be sent a second time.';
+
+CREATE FUNCTION last_lower_bound(of_ledger integer, scope bytea) RETURNS text
+LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+BEGIN
+    RETURN (
+        SELECT coalesce(
+            lower_bound,
+            -- Before 0.7.0, a watermark shows only in that the batch has advanced it, or was kept from doing so.
+            CASE WHEN covers_until IS NOT NULL OR (rows_deferred > 0 AND since > 'epoch') THEN 'watermark' END,
+            'none'
+        )
+        FROM row_batches
+        WHERE record_id = of_ledger
+          AND (is_whole OR (kind = 'skip' AND lower_bound IS NOT NULL))
+          AND (scope IS NULL OR scope_digest = scope)
+        ORDER BY id DESC LIMIT 1
+    );
+END $$;
+COMMENT ON FUNCTION last_lower_bound IS
+    'Returns row_batches.lower_bound of the last complete build of a scope or, if `scope` is null, of the ledger. Null '
+    'if there was no such build.';
+
+CREATE FUNCTION stop_if_bound_is_lost(ledger row_records, scope bytea, query_run jsonb) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF ledger.purged_until IS NULL OR ledger.send = 'all' OR query_run ->> 'lower_bound' IS DISTINCT FROM 'none' THEN
+        RETURN false;
+    END IF;
+    UPDATE row_records
+    SET question = 'purged', question_about = 'unbounded ' || encode(scope, 'hex')
+    WHERE id = ledger.id AND coalesce(last_lower_bound(id, scope), last_lower_bound(id, NULL)) <> 'none';
+    RETURN FOUND;
+END $$;
+COMMENT ON FUNCTION stop_if_bound_is_lost IS
+    'Raises the question `purged`, and returns true, if a query no longer has its watermark or :period_start although '
+    'the ledger was purged. A purge keeps only the keys that builds still read, so the query could return rows that '
+    'were sent and purged. begin_rows describes query_run.';

@@ -91,7 +91,7 @@ FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL A
 WHERE why NOT IN ('restored', 'earlier_files') AND (SELECT enabled FROM destinations WHERE id = destination_id)
 UNION ALL
 -- A batch without a job, such as a balance, has found owed rows that need a decision. `why` is the id of the latest
--- such batch, so that further rows are announced too.
+-- such batch, so that further rows are announced too. A balance that is still running may yet make its rows due.
 SELECT 'rows_missed', destination_id, NULL, query, latest.id::text, NULL
 FROM row_records AS ledger,
      LATERAL (
@@ -100,6 +100,7 @@ FROM row_records AS ledger,
          WHERE record_id = ledger.id
            AND has_debts
            AND job_id IS NULL
+           AND (built_at IS NOT NULL OR began_at < statement_timestamp() - interval '30 minutes')
            AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person LIMIT 1)
      ) AS latest
 WHERE retired_at IS NULL AND latest.id IS NOT NULL

@@ -5,6 +5,10 @@
 -- A balance reads further back than a build, to its horizon. A purge deletes old entries from the ledger, so rows from
 -- before it would look unsent. A row that a balance finds is due if the next run will find it too. Otherwise it is late
 -- or unsure, and waits for a person's decision.
+--
+-- A withdrawn row that comes back is due at once, unless it may belong to such a row, as in a set or a piece
+-- (`are_related`). It is then recorded as late too, and the host calls send_rows_that_came_back once it has seen the
+-- others.
 
 CREATE FUNCTION begin_balance(of_ledger integer, query_run jsonb, check_back interval) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -17,6 +21,8 @@ BEGIN
     scope := sha256(ledger.secret || convert_to(query_run ->> 'scope', 'UTF8'));
     IF installation_in_recovery_mode() OR why_rows_wait(ledger.destination_id) IS NOT NULL
        OR ((query_run -> 'covers')::boolean AND may_read_purged_rows(ledger, scope)) THEN
+        RETURN NULL;
+    ELSIF stop_if_bound_is_lost(ledger, scope, query_run) THEN
         RETURN NULL;
     END IF;
     -- The horizon lies as far back as the caller asks, or as owed rows require. It stops short of purged rows, and is
@@ -33,11 +39,10 @@ BEGIN
                               coalesce(earliest_safe_watermark(ledger) > clock_timestamp() - check_back, false));
 END $$;
 COMMENT ON FUNCTION begin_balance IS
-    'Begins the balance of one ledger. query_run says how the query will be run: `scope` (its parameters apart from '
-    'the period), `covers` (true if it returns everything that has become due since :delivered_until) and '
-    '`period_end`. check_back is how far back to check. Returns the `batch`, the usual watermark (as '
-    '`delivered_until`), the `horizon`, and whether a purge has limited the horizon (`stops_at_purge`). Returns null '
-    'in recovery mode, while a ledger needs a person''s decision, or if a new scope could read purged rows.';
+    'Begins the balance of one ledger. query_run says how the query will be run, as for begin_rows. check_back is how '
+    'far back to check. Returns the `batch`, the usual watermark (as `delivered_until`), the `horizon`, and whether a '
+    'purge has limited the horizon (`stops_at_purge`). Returns null in recovery mode, while a ledger needs a person''s '
+    'decision, or if the query could read purged rows.';
 GRANT EXECUTE ON FUNCTION begin_balance TO waybill_worker;
 
 CREATE FUNCTION begin_search(of_batch bigint) RETURNS TABLE (batch bigint, back_to timestamptz)
@@ -77,8 +82,8 @@ GRANT EXECUTE ON FUNCTION sought_rows TO waybill_worker;
 
 CREATE FUNCTION balance_rows(
     of_batch bigint, in_lookback boolean, keys uuid[], digests bigint[], amounts numeric[], currencies text[],
-    creations text[], OUT tallies jsonb, OUT found_places integer[], OUT changed_amounts jsonb,
-    OUT reused_places integer[]
+    creations text[], are_related boolean, OUT tallies jsonb, OUT found_places integer[], OUT changed_amounts jsonb,
+    OUT reused_places integer[], OUT come_back uuid[]
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET work_mem = '32MB' AS $$
 DECLARE
@@ -98,7 +103,6 @@ DECLARE
     changed_keys uuid[];
     change_hashes bigint[];
     unpriced uuid[];
-    come_back uuid[];
 BEGIN
     -- `classified` has each row's status in the ledger (`standing`), and `priced` adds its present amount and the one
     -- that was sent. `edited` keeps the rows whose amount has changed or whose key was reused. `created_by` is the time
@@ -252,7 +256,7 @@ BEGIN
     WHERE id = of_batch AND NOT has_debts AND (SELECT true FROM row_debts WHERE batch_id = of_batch LIMIT 1);
     -- A withdrawn row that has come back is sent however old it is, unless it was marked as needing a decision.
     come_back := end_withdrawals(this_batch.record_id, owed);
-    PERFORM make_due(come_back) WHERE come_back IS NOT NULL;
+    PERFORM make_due(come_back) WHERE come_back IS NOT NULL AND NOT are_related;
     -- A build may have taken some of these rows since the comparison. They are owed only until its file arrives.
     PERFORM link_owed_rows(this_batch.record_id, owed);
 END $$;
@@ -263,16 +267,45 @@ COMMENT ON FUNCTION balance_rows IS
     'how many have changed since they were sent or written off (`with_other_values`). The other results name rows by '
     'their place in the chunk, from 1: found_places are the rows that no file has and the refused ones, '
     'changed_amounts has the sent amount and currency of rows whose amount differs now, and reused_places are new rows '
-    'that reuse the key of an old one.';
+    'that reuse the key of an old one. come_back has the keys of withdrawn rows that need no decision.';
 GRANT EXECUTE ON FUNCTION balance_rows TO waybill_worker;
 
-CREATE FUNCTION report_old_rows(of_batch bigint, keys uuid[], digests bigint[]) RETURNS uuid[]
+CREATE FUNCTION send_rows_that_came_back(keys uuid[], since_batch bigint) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    destination uuid := (
+        SELECT destination_id
+        FROM row_records
+        WHERE id = (SELECT record_id FROM row_batches WHERE id = (SELECT batch_id FROM row_debts WHERE key = keys[1]))
+    );
+BEGIN
+    PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
+    IF since_batch IS NOT NULL AND EXISTS (
+        SELECT key
+        FROM row_records AS ledger, LATERAL (SELECT * FROM owed_rows_in(ledger.id) OFFSET 0) AS missed
+        WHERE destination_id = destination AND why IN ('late', 'unsure') AND seen_by >= since_batch
+        EXCEPT
+        SELECT unnest(keys)
+    ) THEN
+        RETURN;
+    END IF;
+    PERFORM make_due(keys);
+    PERFORM note_rows_made_due(id) FROM row_records WHERE destination_id = destination;
+END $$;
+COMMENT ON FUNCTION send_rows_that_came_back IS
+    'Makes these rows of one destination due, which were withdrawn and are recorded as late. If since_batch is given, '
+    'and that batch or a later one has found any other missed row, they stay late and are decided together with it.';
+GRANT EXECUTE ON FUNCTION send_rows_that_came_back TO waybill_worker;
+
+CREATE FUNCTION report_old_rows(
+    of_batch bigint, keys uuid[], digests bigint[], are_related boolean, reports_purged boolean,
+    OUT unsent uuid[], OUT come_back uuid[]
+)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     this_batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
     report row_batches;
     reason text;
-    unsent uuid[];
     reported uuid[];
     reported_digests bigint[];
     is_past_purge boolean;
@@ -283,21 +316,29 @@ BEGIN
     FROM row_records AS ledger
     WHERE id = this_batch.record_id
     FOR NO KEY UPDATE;
+    IF is_past_purge AND reports_purged THEN
+        reason := 'unsure';
+        is_past_purge := false;
+    END IF;
     -- must_wait is true for a late row, and for a withdrawn one that needs a decision. Such a row keeps waiting, even
     -- if its values have changed. It is false for other owed or withdrawn rows, which the build may take, and null for
     -- rows that are neither. If the query has read back past a purge, those last rows have most likely been sent and
     -- purged, so they are left out of the file without being recorded as owed.
-    SELECT array_agg(key), array_agg(key) FILTER (WHERE must_wait OR NOT is_past_purge),
-           array_agg(digests[place]) FILTER (WHERE must_wait OR NOT is_past_purge)
-    INTO unsent, reported, reported_digests
+    --
+    -- Related rows that became due during this build wait for the next, because it may have passed some of them over.
+    SELECT coalesce(array_agg(key), '{}'), array_agg(key) FILTER (WHERE must_wait OR NOT is_past_purge),
+           array_agg(digests[place]) FILTER (WHERE must_wait OR NOT is_past_purge),
+           array_agg(key) FILTER (WHERE NOT withdrawn.needs_decision)
+    INTO unsent, reported, reported_digests, come_back
     FROM classify_offered_rows(this_batch, keys, digests) AS one,
+         LATERAL (SELECT (SELECT needs_decision FROM withdrawn_rows WHERE key = one.key) OFFSET 0) AS withdrawn,
          coalesce(
-             (SELECT why = 'late' FROM row_debts WHERE key = one.key),
-             (SELECT needs_decision FROM withdrawn_rows WHERE key = one.key)
+             (SELECT why = 'late' OR (are_related AND seen_by >= of_batch) FROM row_debts WHERE key = one.key),
+             withdrawn.needs_decision OR (are_related AND NOT withdrawn.needs_decision)
          ) AS must_wait
     WHERE verdict IN ('take', 'defer') AND must_wait IS NOT FALSE;
     IF reported IS NULL THEN
-        RETURN coalesce(unsent, '{}');
+        RETURN;
     END IF;
     -- The rows get a balance's batch of their own, so that the build's delivery does not owe them.
     INSERT INTO row_batches (
@@ -314,11 +355,12 @@ BEGIN
     FROM unnest(reported, reported_digests) AS one (key, digest)
     ON CONFLICT (key) DO UPDATE
     SET digest = excluded.digest;
-    RETURN unsent;
 END $$;
 COMMENT ON FUNCTION report_old_rows IS
     'Checks rows that a build has read beyond its usual lookback, because it went back for owed rows. Returns the '
-    'unsent ones that the build must not take, and records them as late or unsure, as a balance would.';
+    '`unsent` ones that the build must not take, and records them as late or unsure, as a balance would. come_back has '
+    'those of them that were withdrawn and need no decision. With reports_purged, it also records rows that may have '
+    'been sent and purged.';
 GRANT EXECUTE ON FUNCTION report_old_rows TO waybill_worker;
 
 CREATE FUNCTION store_row_keys(of_batch bigint, key_values jsonb) RETURNS void

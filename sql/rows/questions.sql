@@ -7,8 +7,8 @@
 -- - other_source: does the new source have the same rows under the same keys?
 -- - other_key_type: is every key written as before?
 -- - takeover: does this destination replace another?
--- - purged: does the partner already have the old rows of a new scope? The ledger cannot tell, because its old entries
---   were deleted.
+-- - purged: does the partner already have the old rows of a new scope, or of a query that has lost its watermark? The
+--   ledger cannot tell, because its old entries were deleted.
 
 CREATE FUNCTION has_sent_rows(of_ledger integer) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -285,6 +285,17 @@ BEGIN
         UPDATE row_records SET question = NULL WHERE id = ledger.id AND question = of_question;
         IF of_question = 'takeover' THEN
             PERFORM take_over_ledger(ledger) WHERE is_yes;
+        ELSIF of_question = 'purged' AND ledger.question_about LIKE 'unbounded %' THEN
+            -- An empty skip records the answer. Without a watermark, only a person can tell the old rows from new ones,
+            -- so after a yes they must be skipped.
+            INSERT INTO row_batches (
+                record_id, kind, decided_by, reason, send, built_at, is_open, scope_digest, lower_bound
+            )
+            VALUES (
+                ledger.id, 'skip', person, why, ledger.send, clock_timestamp(), false,
+                decode(split_part(ledger.question_about, ' ', 2), 'hex'), 'none'
+            );
+            UPDATE row_records SET lacks_earlier_files = true WHERE id = ledger.id AND is_yes;
         ELSIF of_question = 'purged' AND is_yes THEN
             -- The partner has the old rows. An empty skip moves the watermark of the new scope past the purged ones.
             INSERT INTO row_batches (

@@ -410,9 +410,30 @@ BEGIN
     FROM keyed JOIN row_records ON destination_id = keyed.id AND retired_at IS NULL
     WHERE enabled AND send = 'changes'
     UNION ALL
-    SELECT 'no_balance', id, 'ledger', NULL
+    -- As in `RowRules::balance_could_reach_further`, a balance can reach back ten years, or half of keep_rows.
+    SELECT DISTINCT 'no_balance', keyed.id, CASE WHEN reach IS NULL THEN 'ledger' ELSE 'reach' END, NULL
     FROM keyed
-    WHERE enabled AND NOT rules -> 'rows' ? 'balance_seconds'
+    JOIN row_records AS ledger ON destination_id = keyed.id AND retired_at IS NULL AND send <> 'all',
+         CAST(rules #>> '{rows,balance_seconds}' AS bigint) AS reach
+    WHERE enabled
+      AND coalesce(reach < least(3650 * 86400, (rules #>> '{rows,keep_seconds}')::bigint / 2), true)
+      AND coalesce(last_lower_bound(ledger.id, NULL) = 'watermark', reach IS NULL)
+    UNION ALL
+    SELECT DISTINCT 'source_in_doubt', keyed.id, 'ledger',
+           format(
+               'Rows of the query %s have changed since they were sent. If a new row can get the key of an old one, '
+               'set `created` beside `row_key` to a time that no edit moves, because such a row is otherwise neither '
+               'sent nor reported. If keys are never reused, snooze this note.',
+               query
+           )
+    FROM keyed
+    JOIN row_balances AS last ON last.destination_id = keyed.id
+    JOIN row_records AS ledger ON ledger.destination_id = keyed.id AND retired_at IS NULL,
+         jsonb_array_elements(nullif(last.figures, 'null')) AS balanced
+    WHERE enabled
+      AND query = split_part(balanced ->> 'subject', ', ', 1)
+      AND (balanced ->> 'changed_rows')::bigint > 0
+      AND NOT rules #> ARRAY['rows', 'queries', query] ? 'created'
     UNION ALL
     SELECT 'query_unchecked', id, 'next_file', fault
     FROM query_errors()
@@ -427,8 +448,9 @@ END $$;
 COMMENT ON FUNCTION doctor_notes_on_rows IS
     'Returns the notes about rows and sources that `waybill doctor` shows. Those that need a person are in '
     'open_concerns instead. The kinds are rows_to_follow (owed rows wait for the next file), deletions_unsent (send = '
-    '"changes" does not report deleted rows), no_balance (no daily balance is set), query_unchecked (a query has an '
-    'error that is not certain) and source_in_doubt (a build has left a note about its source).';
+    '"changes" does not report deleted rows), no_balance (a watermark has no daily balance, or one that could reach '
+    'further back), query_unchecked (a query has an error that is not certain) and source_in_doubt (a build has left a '
+    'note about its source, or a reused key would go unnoticed).';
 GRANT EXECUTE ON FUNCTION doctor_notes_on_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 

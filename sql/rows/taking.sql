@@ -6,8 +6,8 @@
 -- takes those that are due by adding them to `row_entries`. Only one entry of a key can be current. That unique index
 -- decides between concurrent builds. A row's `place` is its index in one chunk, from 1.
 --
--- An owed row is blocked, so that no build takes it, if it is unsure, or if it is late or on hold and its values have
--- not changed.
+-- An owed row that waits for a person is blocked, so that no build takes it (owed_row_is_blocked). The other unsent rows
+-- of its piece wait with it.
 
 CREATE FUNCTION begin_rows(
     destination uuid, caller_rules jsonb, query_runs jsonb, of_job uuid, attempt uuid, person text, why text,
@@ -73,6 +73,10 @@ BEGIN
         THEN
             UPDATE row_records SET question = 'purged', question_about = encode(scope, 'hex') WHERE id = ledger.id;
             RETURN '"Waits"';
+        ELSIF of_job IS NOT NULL THEN
+            IF stop_if_bound_is_lost(ledger, scope, query_runs -> ledger.query) THEN
+                RETURN '"Waits"';
+            END IF;
         END IF;
         -- Each build counts anew how many rows of the unsettled files are still in the source (see
         -- compare_with_earlier_files).
@@ -100,7 +104,7 @@ BEGIN
         scope := sha256(ledger.secret || convert_to(query_runs #>> ARRAY[ledger.query, 'scope'], 'UTF8'));
         INSERT INTO row_batches (
             record_id, kind, job_id, attempt_id, decided_by, reason, send, repeats, expires_at, scope_digest, since,
-            covers_until, counts_debts, period_end, max_rows, reads_since
+            covers_until, counts_debts, period_end, max_rows, reads_since, lower_bound
         )
         SELECT ledger.id, CASE WHEN of_job IS NULL THEN 'skip' ELSE 'file' END, of_job, attempt, person, why,
                ledger.send, array_agg(one.id), clock_timestamp() + time_limit, scope,
@@ -126,7 +130,8 @@ BEGIN
                -- only if the recorded time is older than a quarter of keep_rows, so that most builds write nothing.
                CASE
                    WHEN of_job IS NOT NULL AND ledger.send <> 'all' THEN clock_timestamp() - keep_rows(ledger.id) / 4
-               END
+               END,
+               CASE WHEN of_job IS NOT NULL THEN query_runs #>> ARRAY[ledger.query, 'lower_bound'] END
         FROM unnest(earlier) AS one
         RETURNING * INTO batch;
         begun := begun || jsonb_build_object(
@@ -164,12 +169,12 @@ COMMENT ON FUNCTION begin_rows IS
     'Makes the rows of files that did not arrive owed again, and begins a batch for each query in query_runs. That '
     'maps a query''s name to how it will be run: `scope` (its parameters apart from the period), `covers` (true if it '
     'returns everything that has become due since :delivered_until, so that it can advance the watermark), '
-    '`period_end`, and `since` (a :delivered_until that the job itself sets). A build passes of_job and its attempt. A '
-    'skip passes `person`, the reason `why`, and the time_limit within which it must finish. caller_rules are the row '
-    'rules of the caller''s bundle. The result is Begun, with the batch of each query, or one of these codes. Again: '
-    'call it again. OtherRules: the active version has other row rules. NotOwner: the attempt does not own the job. '
-    'Waits: recovery mode is on, or a ledger needs a person''s decision. Unrepeatable: the job replaces a file that '
-    'may have arrived, and the ledger does not have that file''s rows.';
+    '`period_end`, `lower_bound` (as in row_batches), and `since` (a :delivered_until that the job itself sets). A '
+    'build passes of_job and its attempt. A skip passes `person`, the reason `why`, and the time_limit within which it '
+    'must finish. caller_rules are the row rules of the caller''s bundle. The result is Begun, with the batch of each '
+    'query, or one of these codes. Again: call it again. OtherRules: the active version has other row rules. NotOwner: '
+    'the attempt does not own the job. Waits: recovery mode is on, or a ledger needs a person''s decision. '
+    'Unrepeatable: the job replaces a file that may have arrived, and the ledger does not have that file''s rows.';
 GRANT EXECUTE ON FUNCTION begin_rows TO waybill_worker;
 
 CREATE FUNCTION classify_rows(of_ledger integer, keys uuid[], digests bigint[]) RETURNS text[]
@@ -337,7 +342,8 @@ COMMENT ON FUNCTION compare_with_earlier_files IS
     'uncertain.';
 
 CREATE FUNCTION take_rows(
-    of_batch bigint, first_position integer, keys uuid[], digests bigint[], beyond_lookback uuid[] DEFAULT '{}'
+    of_batch bigint, first_position integer, keys uuid[], digests bigint[], beyond_lookback uuid[] DEFAULT '{}',
+    pieces integer[] DEFAULT '{}'
 )
 RETURNS integer[]
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -401,8 +407,8 @@ BEGIN
         )
         SELECT array_agg(position) INTO taken FROM entry;
     ELSIF taken IS NULL THEN
-        -- This is the general path. A row `fits` if it is to be taken and lies within max_rows. Rows that are deferred,
-        -- blocked or past max_rows are recorded as owed, for a later file.
+        -- This is the general path. A row `fits` if it is to be taken and lies within max_rows, and no row of its
+        -- piece is blocked. The others are recorded as owed, for a later file.
         --
         -- A row may already have a current entry in another batch, for example with older values. That entry must stop
         -- being current before the new one is inserted.
@@ -418,7 +424,11 @@ BEGIN
                                WHERE verdict = 'take'
                            ) OVER (ORDER BY place) <= this_batch.max_rows,
                            true
-                       ) AS fits
+                       )
+                       AND CASE
+                           WHEN pieces = '{}' THEN true
+                           ELSE NOT bool_or(verdict = 'hold') OVER (PARTITION BY pieces[place])
+                       END AS fits
             FROM classify_offered_rows(this_batch, keys, digests)
             WHERE verdict IS NOT NULL AND (verdict = 'hold' OR key NOT IN (SELECT unnest(beyond_lookback)))
         ) AS classified;
@@ -455,7 +465,8 @@ COMMENT ON FUNCTION take_rows IS
     'Offers the next rows of a query to a batch, and returns the positions of those that it takes. first_position is '
     'the position of the first of them, and so the number of rows offered before. The keys in beyond_lookback are left '
     'out. They are unsent rows that the query returned only because it read further back for owed rows (see '
-    'report_old_rows). Returns null if the batch has ended, or has not read exactly first_position rows.';
+    'report_old_rows). `pieces` is empty, or has a number for each row, which the rows of one piece share. Returns '
+    'null if the batch has ended, or has not read exactly first_position rows.';
 GRANT EXECUTE ON FUNCTION take_rows TO waybill_worker;
 
 -- A query usually returns already sent rows in the order in which they were sent. Reading a batch's entries in that

@@ -106,9 +106,12 @@ class Partner:
     def add(self, days_ago: int = 0) -> range:
         keys = range(self.rows + 1, self.rows + self.size + 1)
         self.rows += self.size
+        self.insert(keys, days_ago)
+        return keys
+
+    def insert(self, keys: range, days_ago: int) -> None:
         insert = "INSERT INTO payments SELECT %s, unnest(%s::integer[]), 12.50, now() - %s * interval '1 day'"
         self.source.execute(insert, (self.name, list(keys), days_ago))
-        return keys
 
     def change(self, keys: range, by: int = 1) -> None:
         update = "UPDATE payments SET amount = amount + %s, changed = now() WHERE destination = %s AND id = ANY (%s)"

@@ -393,6 +393,30 @@ def incomplete_sets(partner: Partner) -> Iterator[str]:
     partner.export(len(keys[1::2]))
 
 
+def related_rows(partner: Partner) -> Iterator[str]:
+    def balance() -> None:
+        waybill("partner", "balance", partner.name, "--back", "90d", ends=(0, 4))
+
+    yield "rows of a set leave the query, and half of them come back"
+    partner.add()
+    partner.export(partner.size)
+    keys = partner.add()
+    balance()
+    partner.withdraw(keys)
+    balance()
+    partner.insert(keys[::2], days_ago=10)
+    balance()
+    partner.export(len(keys[::2]))
+
+    yield "the other half comes back with missed rows, and all are sent"
+    partner.insert(keys[1::2], days_ago=10)
+    partner.add(days_ago=10)
+    balance()
+    partner.export(0, "Rejected")
+    decide("partner", "balance", partner.name, "--send")
+    partner.export(len(keys[1::2]) + partner.size)
+
+
 def readers(name: str, terms: str = "") -> str:
     return READER.format(name=f"answers/status-{name}", terms=terms) + READER.format(
         name=f"answers/return-{name}", terms=f'{terms}\nreturns = true\nsilence = "accepted"'
@@ -434,5 +458,6 @@ STORIES: dict[str, tuple[Story, Terms]] = {
     "by-hand": (answers_by_hand, Terms(manifest=WHOLE_FILE + readers("{key}.*"))),
     "corrected": (corrected_reader, Terms(manifest=WHOLE_FILE + CAMT_READER)),
     "pieces": (pieces, Terms(manifest=IN_PIECES)),
+    "related": (related_rows, Terms(manifest=WITH_MANIFEST)),
     "sets": (incomplete_sets, Terms(send="changes", manifest=WITH_MANIFEST)),
 }

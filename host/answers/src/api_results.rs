@@ -100,7 +100,7 @@ async fn fetch_one(
         Err(NoResult::Interrupted(why) | NoResult::Unusable(why)) => why,
     };
     tracing::warn!(%job, route, why, "the API's result needs attention");
-    let why = format!("{why}; try again with `waybill answer fetch`, or {ASK_THE_PARTNER}");
+    let why = format!("{why}; try again with `waybill answer fetch DESTINATION`, or {ASK_THE_PARTNER}");
     Ok(api_results::add_missing(visit.pool, job, route, &why).await?)
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use waybill_plugin::{BuiltDelivery, OutgoingFile, RedactionSet, SourceWatch, Wanted, build_delivery};
 use waybill_rules::export_size::Size;
+use waybill_rules::job::contract::SmallExportRule;
 use waybill_rules::job::status::FailureReason;
 use waybill_spool::SpoolFile;
 
@@ -99,10 +100,7 @@ async fn admit_and_keep(
     mut built: BuiltDelivery,
     may_keep: bool,
 ) -> Result<ReadyFile, AttemptEnd> {
-    let size = Size {
-        rows: built.files.iter().filter_map(|one| one.rows).reduce(u64::saturating_add),
-        bytes: built.files.iter().map(|one| one.content_bytes).sum(),
-    };
+    let size = measure(context, &mut built);
     let overwrites = context.bundle.manifest.contract.overwrites_last.is_some()
         || context.job.replacement.as_ref().is_some_and(|one| one.overwrite_agreed);
     let is_run = context.bundle.manifest.pieces().is_some();
@@ -134,6 +132,23 @@ async fn admit_and_keep(
             "a set of files can be sent only by a host that stores them".to_owned(),
         )),
     }
+}
+
+/// The size of the export. If its builder has read rows and written bytes but reported no rows, the rows that it read
+/// count instead.
+fn measure(context: &AttemptContext, built: &mut BuiltDelivery) -> Size {
+    let manifest = &context.bundle.manifest;
+    let rows = built.files.iter().filter_map(|one| one.rows).reduce(u64::saturating_add);
+    let bytes = built.files.iter().map(|one| one.content_bytes).sum();
+    // A builder that filters rows may be right to report none, so its count stands where the file is sent anyway.
+    let would_be_held_back = manifest.contract.empty.is_some_and(|rule| rule != SmallExportRule::Deliver);
+    if rows != Some(0) || bytes == 0 || !(manifest.merges_rows() || would_be_held_back) {
+        return Size { rows, bytes };
+    }
+    if let [only] = &mut built.files[..] {
+        only.rows = Some(built.content_rows);
+    }
+    Size { rows: Some(built.content_rows), bytes }
 }
 
 async fn unless_stopped<T>(

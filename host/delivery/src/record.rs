@@ -58,6 +58,8 @@ pub struct JobRecord {
     pub attempt_count: i32,
     /// The job that this one replaces, if any.
     pub original: Option<Uuid>,
+    /// The warning for an approver, if this job rebuilds a file of an earlier day.
+    pub old_dates: Option<String>,
     pub destination: Uuid,
     /// The digest of the settings on which a server check depends.
     pub checked: String,

@@ -26,6 +26,7 @@ use waybill_rules::job::model::ClaimedJob;
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::{self, Decision, DestinationRules, PolicyInput};
+use waybill_rules::refusal::old_dates;
 use waybill_store::{self as store, PolicyFacts, Pool, SessionSlot, Write};
 use waybill_telemetry::log::error_chain;
 use waybill_telemetry::trace;
@@ -390,6 +391,10 @@ impl WakeupHandler {
             attempt: job.attempt,
             attempt_count: job.attempt_count,
             original: job.replacement.as_ref().map(|replacement| replacement.original),
+            old_dates: job.replacement.as_ref().and_then(|_| {
+                let zone = destination.rules.time_zone.clone().unwrap_or_default();
+                old_dates(job.created_at, &facts.conditions, &zone)
+            }),
             destination: job.destination,
             checked: destination.digests.checked.clone(),
             account: destination.account(),

@@ -1,6 +1,5 @@
 //! Builds everything that one job sends: a single file, or the files of a set.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
@@ -11,6 +10,7 @@ use waybill_spool::{Spool, SpoolFile};
 
 use crate::bundle::Bundle;
 use crate::destination::Destination;
+use crate::destination::content_rows::ContentRows;
 use crate::destination::given_rows::GivenRows;
 use crate::destination::row_tables::RowTables;
 use crate::destination::watched_rows::watched;
@@ -26,6 +26,8 @@ pub struct BuiltDelivery {
     pub files: Vec<OutgoingFile>,
     /// It is empty unless the job has built a set, which may be in one archive.
     pub member_sizes: MemberSizes,
+    /// How many rows the builders read of the only query, or of one with a `row_key`.
+    pub content_rows: u64,
     /// The values that the builders received, to be redacted from the destination plugin's texts.
     pub handed: Arc<RedactionSet>,
     /// A digest of what the builders were given: the rows in any order, and the uploaded file. It is `None` if it was
@@ -58,12 +60,13 @@ pub async fn build_delivery(
 ) -> Result<BuiltDelivery, CallError> {
     let given_rows = wanted.digest.then(Arc::<GivenRows>::default);
     let row_tables = wanted.row_tables.then(Arc::<RowTables>::default);
-    let mut destination = Cow::Borrowed(destination);
+    let content_rows = Arc::new(ContentRows::of(destination));
+    let mut destination = watched(destination, Arc::<ContentRows>::clone(&content_rows));
     if let Some(watcher) = given_rows.clone() {
-        destination = Cow::Owned(watched(&destination, watcher));
+        destination = watched(&destination, watcher);
     }
     if let Some(watcher) = row_tables.clone() {
-        destination = Cow::Owned(watched(&destination, watcher));
+        destination = watched(&destination, watcher);
     }
     let limit_bytes = bundle.manifest.limits.output_bytes();
     let mut member_sizes = MemberSizes::new();
@@ -94,5 +97,5 @@ pub async fn build_delivery(
         Some(tables) => tables.file(spool).await?,
         None => None,
     };
-    Ok(BuiltDelivery { files, member_sizes, handed, given, row_tables })
+    Ok(BuiltDelivery { files, member_sizes, content_rows: content_rows.count(), handed, given, row_tables })
 }

@@ -61,8 +61,13 @@ impl LargestQuery<'_> {
     async fn with_many_rows(&self, reported: Option<u64>) -> Result<Check, RehearsalError> {
         let (manifest, times) = (&self.runner.bundle.manifest, MANY_ROWS.div_ceil(self.rows.count()).max(2));
         let (given, many) = (self.rows.count() as u64, (self.rows.count() * times) as u64);
-        let counted =
-            reported.filter(|_| self.runner.case.rows.len() == 1 && !manifest.merges_rows() && manifest.reads_all);
+        let is_only_query = self.runner.case.rows.len() == 1;
+        if manifest.merges_rows() && reported == Some(0) && (is_only_query || self.key.is_some()) {
+            let says =
+                format!("the builder got {given} rows and reported 0; return the number of records that it wrote");
+            return Ok(Check::bad("row count", says));
+        }
+        let counted = reported.filter(|_| is_only_query && !manifest.merges_rows() && manifest.reads_all);
         let counts = format!("the builder got {given} rows and reported {}", counted.unwrap_or_default());
         let wrong = |why: &str| Ok(Check::bad("row count", format!("{counts}; {why}. {IF_MERGED}")));
         let reports_fewer = counted.is_some_and(|reported| reported < given);

@@ -8,13 +8,13 @@ use time::format_description::well_known::Rfc3339;
 use waybill_rules::rows::DELIVERED_UNTIL;
 use waybill_rules::schedule::PERIOD;
 use waybill_rules::zone::Zone;
-use waybill_store::rows::AskedQuery;
+use waybill_store::rows::{AskedQuery, LowerBound};
 
 /// Describes a run of a query with these `parameters` for a job with this `scope`. Each combination of values has its
 /// own watermark, because a job for one country says nothing about the rows of another. Only the parameters that the
 /// query uses count.
 pub(crate) fn asked(parameters: &[String], scope: &Value) -> AskedQuery {
-    let [_, end] = PERIOD;
+    let [start, end] = PERIOD;
     let uses = |name: &str| parameters.iter().any(|one| one == name);
     let text =
         |name: &str| scope.get(name).map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
@@ -29,6 +29,11 @@ pub(crate) fn asked(parameters: &[String], scope: &Value) -> AskedQuery {
     AskedQuery {
         scope: serde_json::json!(others.into_iter().collect::<Vec<_>>()).to_string(),
         covers: uses(DELIVERED_UNTIL) && uses(end) == period_end.is_some(),
+        lower_bound: match (uses(DELIVERED_UNTIL), uses(start)) {
+            (true, _) => LowerBound::Watermark,
+            (false, true) => LowerBound::Period,
+            (false, false) => LowerBound::None,
+        },
         period_end,
         since: time(DELIVERED_UNTIL),
     }

@@ -3,6 +3,9 @@
 //! It runs the query twice in one snapshot: with the watermark that the next job would get, and with an earlier one,
 //! the horizon. A row that only the second run returns, and that no file has, would never be sent by a regular job. If
 //! owed or withdrawn rows lie beyond the horizon, a third run searches for those alone.
+//!
+//! A withdrawn row that has come back is sent, unless a row that it may belong to needs a decision. That is a row of
+//! its piece or, in a set, any missed row of this balance.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, OnceLock};
@@ -13,15 +16,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::Mutex;
+use uuid::Uuid;
 use waybill_plugin::{Destination, FilteredQuery, RowFilter, RowOffer, RowTaker};
 use waybill_rules::rows::DELIVERED_UNTIL;
 use waybill_rules::schedule::PERIOD;
 use waybill_rules::zone::Zone;
 use waybill_source::{Origin, RowSecret};
 use waybill_spool::Spool;
-use waybill_store::rows::Opening;
 use waybill_store::rows::balance::{self, ComparedRows, RowTally};
 use waybill_store::rows::records::Record;
+use waybill_store::rows::{Opening, decisions};
 use waybill_store::{Pool, StoreError, Timestamp};
 use waybill_telemetry::log::error_chain;
 
@@ -30,7 +34,6 @@ use crate::notes::lag_in_words;
 use crate::skip::SkipError;
 use crate::taken::{RowsError, name_rows, note_search_terms, open, wait_after};
 
-const DESCRIBE_WITHIN: Duration = Duration::from_secs(20);
 const MOST_SCOPES: usize = 100;
 const MOST_LISTED_ROWS: usize = 1000;
 
@@ -86,6 +89,12 @@ pub struct BalancedQuery {
     /// Why it has not read all the rows that it should have.
     #[serde(skip)]
     pub why_incomplete: Option<String>,
+    /// The batches that have read all their rows, in the order in which to finish them.
+    #[serde(skip)]
+    complete: Vec<i64>,
+    /// The withdrawn rows of a set that it has found.
+    #[serde(skip)]
+    come_back: Vec<Uuid>,
 }
 
 /// How far back one run of the query reads.
@@ -100,15 +109,34 @@ pub struct Balance<'a> {
     pub pool: &'a Pool,
     pub spool: &'a Spool,
     pub destination: &'a Destination,
-    pub record: &'a Record,
     /// How far back from now the balance checks.
     pub reach: Duration,
 }
 
 impl Balance<'_> {
+    /// Balances these ledgers of the destination.
+    pub async fn run(&self, records: &[Record]) -> Result<Vec<BalancedQuery>, SkipError> {
+        let mut all = Vec::new();
+        for record in records {
+            all.extend(self.of_ledger(record).await?);
+        }
+        let come_back: Vec<_> = all.iter().flat_map(|one| &one.come_back).copied().collect();
+        let first = all.iter().filter_map(|one| one.batch).min();
+        // A query that was not fully checked may have missed rows, so the rows of a set then wait for a decision.
+        if all.iter().all(|one| one.why_incomplete.is_none()) {
+            balance::send_rows_that_came_back(self.pool, &come_back, first).await?;
+        }
+        for balanced in &mut all {
+            for batch in &balanced.complete {
+                balanced.withdrawn = balance::finish(self.pool, *batch).await?;
+            }
+        }
+        Ok(all)
+    }
+
     /// Balances the query with each set of parameters with which it has lately been delivered.
-    pub async fn run(&self) -> Result<Vec<BalancedQuery>, SkipError> {
-        let query = &self.record.query;
+    async fn of_ledger(&self, record: &Record) -> Result<Vec<BalancedQuery>, SkipError> {
+        let query = &record.query;
         let used = self.destination.version().query_parameters.get(query).ok_or(RowsError::OtherRules)?;
         let unchecked = |why: &str| BalancedQuery {
             query: query.clone(),
@@ -119,11 +147,11 @@ impl Balance<'_> {
         let [start, _] = PERIOD;
         if used.iter().any(|name| name == start) {
             return Ok(vec![unchecked(
-                "The query uses :period_start, so the balance cannot check earlier rows. Use :delivered_until instead.",
+                "The query uses :period_start, so the balance cannot check earlier rows. Leave that bound out, because the ledger removes the rows that were sent.",
             )]);
         }
         let (mut seen, mut balanced) = (BTreeSet::new(), Vec::new());
-        for scope in balance::last_scopes(self.pool, self.record.id, self.reach).await?.iter().chain([&Value::Null]) {
+        for scope in balance::last_scopes(self.pool, record.id, self.reach).await?.iter().chain([&Value::Null]) {
             let value = |name: &String| {
                 scope.get(name).map(|one| (name.clone(), one.as_str().map_or_else(|| one.to_string(), str::to_owned)))
             };
@@ -135,55 +163,53 @@ impl Balance<'_> {
                 )));
                 break;
             }
-            balanced.push(self.with_scope(used, own).await?);
+            balanced.push(self.with_scope(record, used, own).await?);
         }
-        if let Some(first) = balanced.first_mut() {
-            let examined = self.destination.examine_queries(DESCRIBE_WITHIN).await;
-            let own = examined.into_iter().find(|(described, _)| described.query == *query);
-            first.row_security = own.and_then(|(_, origin)| origin?.row_security);
-        } else {
+        // The warning is the same for every set of parameters.
+        for later in balanced.iter_mut().skip(1) {
+            later.row_security = None;
+        }
+        if balanced.is_empty() {
             let nothing_yet = unchecked("No delivered job has a value for each of the query's parameters.");
             balanced.push(BalancedQuery { why_incomplete: None, ..nothing_yet });
         }
         Ok(balanced)
     }
 
-    async fn with_scope(&self, used: &[String], scope: BTreeMap<String, String>) -> Result<BalancedQuery, SkipError> {
+    async fn with_scope(
+        &self,
+        record: &Record,
+        used: &[String],
+        scope: BTreeMap<String, String>,
+    ) -> Result<BalancedQuery, SkipError> {
         let asked = asked(used, &scope.clone().into_iter().collect());
-        let begun = balance::begin(self.pool, self.record.id, &asked, self.reach).await?.ok_or(RowsError::Waits)?;
+        let begun = balance::begin(self.pool, record.id, &asked, self.reach).await?.ok_or(RowsError::Waits)?;
         let horizon = used.iter().any(|name| name == DELIVERED_UNTIL).then_some(begun.horizon);
         let mut balanced = BalancedQuery {
-            query: self.record.query.clone(),
+            query: record.query.clone(),
             scope,
             horizon,
             batch: Some(begun.batch),
             ..BalancedQuery::default()
         };
         let snapshot = self.destination.in_one_snapshot(self.spool);
-        self.pass(&snapshot, begun.batch, begun.delivered_until, Pass::Ordinary, &mut balanced).await?;
+        self.pass((&snapshot, record), begun.batch, begun.delivered_until, Pass::Ordinary, &mut balanced).await?;
         if horizon.is_some_and(|horizon| horizon < begun.delivered_until) {
-            self.pass(&snapshot, begun.batch, begun.horizon, Pass::ToHorizon, &mut balanced).await?;
+            self.pass((&snapshot, record), begun.batch, begun.horizon, Pass::ToHorizon, &mut balanced).await?;
         }
         if balanced.not_checked.is_empty()
             && horizon.is_some()
             && let Some(search) = balance::begin_search(self.pool, begun.batch).await?
         {
             let mut searched = BalancedQuery { scope: balanced.scope.clone(), ..BalancedQuery::default() };
-            self.pass(&snapshot, search.batch, Timestamp(search.back_to), Pass::Search, &mut searched).await?;
+            self.pass((&snapshot, record), search.batch, Timestamp(search.back_to), Pass::Search, &mut searched)
+                .await?;
             balanced.not_checked = searched.not_checked;
-            if balanced.not_checked.is_empty() {
-                balance::finish(self.pool, search.batch).await?;
-            }
+            balanced.come_back.extend(searched.come_back);
+            balanced.complete.extend(balanced.not_checked.is_empty().then_some(search.batch));
         }
-        if balanced.not_checked.is_empty() {
-            balanced.withdrawn = balance::finish(self.pool, begun.batch).await?;
-        }
-        if horizon.is_none() {
-            balanced.not_checked.push(
-                "The query does not use :delivered_until, so rows that it no longer returns cannot be checked."
-                    .to_owned(),
-            );
-        } else if begun.stops_at_purge {
+        balanced.complete.extend(balanced.not_checked.is_empty().then_some(begun.batch));
+        if horizon.is_some() && begun.stops_at_purge {
             balanced
                 .not_checked
                 .push("Older rows were not checked, because they may have been purged from the ledger.".to_owned());
@@ -194,19 +220,21 @@ impl Balance<'_> {
     /// Runs the query once, and replaces the counts in `balanced`.
     async fn pass(
         &self,
-        snapshot: &Destination,
+        (snapshot, record): (&Destination, &Record),
         batch: i64,
         since: Timestamp,
         pass: Pass,
         balanced: &mut BalancedQuery,
     ) -> Result<(), SkipError> {
-        let Record { query: name, row_key, secret, .. } = self.record;
+        let Record { query: name, row_key, secret, .. } = record;
         let rule = snapshot.version().rows.queries.get(name).filter(|rule| rule.row_key == *row_key);
         let counter = Arc::new(Counter {
             pool: self.pool.clone(),
             batch,
             secret: RowSecret::new(&secret.0),
             pass,
+            is_set: snapshot.version().has_related_rows(),
+            come_back: Mutex::default(),
             tallies: Mutex::default(),
             changed: Mutex::default(),
             reused: Mutex::default(),
@@ -229,6 +257,8 @@ impl Balance<'_> {
         }
         let mut rows = opened?;
         while !rows.next_batch().await?.cells.is_empty() {}
+        balanced.row_security = counter.origin.get().and_then(|(origin, _)| origin.row_security.clone());
+        balanced.come_back.append(&mut *counter.come_back.lock().await);
         balanced.tallies = balance::add_up(self.pool, &counter.tallies.lock().await).await?;
         balanced.changed_amounts = std::mem::take(&mut *counter.changed.lock().await);
         balanced.reused_keys = std::mem::take(&mut *counter.reused.lock().await);
@@ -247,6 +277,8 @@ struct Counter {
     batch: i64,
     secret: RowSecret,
     pass: Pass,
+    is_set: bool,
+    come_back: Mutex<Vec<Uuid>>,
     tallies: Mutex<Vec<RowTally>>,
     changed: Mutex<ChangedAmounts>,
     reused: Mutex<ReusedKeys>,
@@ -262,9 +294,11 @@ impl Counter {
             amounts: &amounts.values,
             currencies: &amounts.currencies,
             creation_times: &offer.creation_times(),
+            are_related: self.is_set || !offer.pieces.is_empty(),
         };
         let mut chunk = balance::compare(&self.pool, self.batch, self.pass == Pass::Ordinary, &rows).await?;
         self.tallies.lock().await.extend(chunk.tallies);
+        self.take_back(offer, chunk.come_back).await?;
         // No build records the search terms of rows that were skipped, restored from a journal, or sent before
         // `find_by` was set, so the balance adds them.
         note_search_terms(&self.pool, self.batch, &self.secret, offer, None).await?;
@@ -312,9 +346,26 @@ impl Counter {
             amounts: &only(&amounts.values, &is_sought),
             currencies: &only(&amounts.currencies, &is_sought),
             creation_times: &only(&offer.creation_times(), &is_sought),
+            are_related: self.is_set || !offer.pieces.is_empty(),
         };
-        balance::compare(&self.pool, self.batch, false, &rows).await?;
+        self.take_back(offer, balance::compare(&self.pool, self.batch, false, &rows).await?.come_back).await?;
         name_rows(&self.pool, self.batch, offer, &sought).await
+    }
+
+    /// Makes the withdrawn rows of complete pieces due. Those of a set are kept until all its queries have been read.
+    async fn take_back(&self, offer: &RowOffer, come_back: Option<Vec<Uuid>>) -> Result<(), StoreError> {
+        let Some(come_back) = come_back else { return Ok(()) };
+        if self.is_set {
+            self.come_back.lock().await.extend(come_back);
+        } else if !offer.pieces.is_empty() {
+            let come_back: HashSet<_> = come_back.into_iter().collect();
+            let others: Vec<_> = offer.in_pieces_of(&come_back).difference(&come_back).copied().collect();
+            let waiting = offer
+                .in_pieces_of(&decisions::rows_awaiting_decision(&self.pool, &others).await?.into_iter().collect());
+            let complete: Vec<_> = come_back.difference(&waiting).copied().collect();
+            balance::send_rows_that_came_back(&self.pool, &complete, None).await?;
+        }
+        Ok(())
     }
 }
 

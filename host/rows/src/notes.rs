@@ -18,7 +18,7 @@ pub fn source_notes(seen: &SeenSources, filter: Option<&RowFilter>) -> BTreeMap<
     let mut notes = BTreeMap::<_, Vec<_>>::new();
     for (query, origin) in &seen.origins {
         let mut note = |check, text: &str| notes.entry(check).or_default().push(format!("The query {query}: {text}"));
-        for doubt in &origin.doubts {
+        for doubt in origin.doubts.iter().chain(&origin.row_security) {
             note(AttentionKind::SourceInDoubt, doubt);
         }
         let lag = if origin.stalled.is_some() { Duration::MAX } else { origin.now - origin.complete_until() };

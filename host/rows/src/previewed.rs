@@ -11,7 +11,7 @@ use waybill_rules::rows::{NOTHING_DELIVERED, RowsWait};
 use waybill_rules::zone::Zone;
 use waybill_source::RowSecret;
 use waybill_spool::Spool;
-use waybill_store::rows::preview;
+use waybill_store::rows::{decisions, preview};
 use waybill_store::{Pool, StoreError};
 use waybill_telemetry::log::error_chain;
 
@@ -89,11 +89,18 @@ struct DueRows {
 impl DueRows {
     async fn among(&self, offer: &RowOffer) -> Result<Vec<u32>, StoreError> {
         let mut due = preview::due(&self.pool, self.record, &offer.keys, &offer.digests).await?;
+        let key_at = |place: &u32| offer.keys.get(*place as usize);
+        let (due_keys, mut waiting): (HashSet<_>, _) = (due.iter().filter_map(key_at).collect(), HashSet::new());
         if let old @ [_, ..] = offer.old.0.as_slice() {
             let owed: HashSet<_> = preview::owed(&self.pool, old).await?.into_iter().collect();
-            let waiting: HashSet<_> = old.iter().filter(|key| !owed.contains(key)).collect();
-            due.retain(|place| offer.keys.get(*place as usize).is_some_and(|key| !waiting.contains(key)));
+            waiting.extend(old.iter().filter(|key| due_keys.contains(key) && !owed.contains(key)));
         }
+        if !offer.pieces.is_empty() {
+            let blocked = decisions::rows_awaiting_decision(&self.pool, &offer.keys).await?;
+            waiting.extend(blocked.into_iter().filter(|key| !due_keys.contains(key)));
+            waiting = offer.in_pieces_of(&waiting);
+        }
+        due.retain(|place| key_at(place).is_some_and(|key| !waiting.contains(key)));
         Ok(due.into_iter().map(|place| offer.first + place).collect())
     }
 }

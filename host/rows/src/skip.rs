@@ -256,7 +256,7 @@ impl Recorder {
             recorded = (status.new + changed + status.open).unsigned_abs();
         }
         if let Some(batch) = self.batch {
-            let taken = rows::take(&self.pool, batch, counts.offered, keys, digests, &[]).await?;
+            let taken = rows::take(&self.pool, batch, counts.offered, keys, digests, &[], &[]).await?;
             recorded = taken.ok_or(RowsError::Lost)?.len() as u64;
         }
         counts.recorded += recorded;

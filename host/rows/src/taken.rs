@@ -8,13 +8,15 @@ use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
 use serde_json::Value;
+use tokio::sync::Mutex;
 use uuid::Uuid;
 use waybill_plugin::{BadRow, Destination, FilteredQuery, OutgoingFile, QueryStage, RowFilter, RowOffer, RowTaker};
 use waybill_rules::zone::Zone;
 use waybill_source::{Origin, RowSecret};
 use waybill_spool::Spool;
+use waybill_store::rows::balance::OldRows;
 use waybill_store::rows::labels::{NewLabels, note_labels};
-use waybill_store::rows::{self, Beginning, BegunQuery, NewBatches, Opening, Taker, balance};
+use waybill_store::rows::{self, Beginning, BegunQuery, NewBatches, Opening, Taker, balance, preview};
 use waybill_store::{Pool, StoreError};
 use waybill_telemetry::log::error_chain;
 
@@ -64,6 +66,8 @@ pub struct TakenRows {
     batches: BTreeMap<String, BegunQuery>,
     filter: RowFilter,
     refusal: Arc<OnceLock<Opening>>,
+    /// The withdrawn rows of a set that the build has found, and has left for the next file.
+    come_back: Arc<Mutex<Vec<Uuid>>>,
 }
 
 impl TakenRows {
@@ -90,7 +94,8 @@ impl TakenRows {
                 Beginning::NotOwner => return Err(RowsError::NotOwner),
             }
         };
-        let (mut queries, refusal) = (BTreeMap::new(), Arc::default());
+        let (mut queries, refusal, come_back) = (BTreeMap::new(), Arc::default(), Arc::default());
+        let is_set = destination.version().has_related_rows();
         for (name, rule) in rules {
             let begun = batches.get(name).ok_or(RowsError::OtherRules)?;
             let query = FilteredQuery {
@@ -107,11 +112,13 @@ impl TakenRows {
                         .watermark
                         .and_then(|at| passed_watermark(used.get(name)?, begun.delivered_until, at)),
                     refusal: Arc::clone(&refusal),
+                    old_rows: if is_set { OldRows::OfSet } else { OldRows::Independent },
+                    come_back: Arc::clone(&come_back),
                 }),
             };
             queries.insert(name.clone(), query);
         }
-        Ok(Self { pool: pool.clone(), batches, refusal, filter: RowFilter::new(queries, spool.clone()) })
+        Ok(Self { pool: pool.clone(), batches, refusal, come_back, filter: RowFilter::new(queries, spool.clone()) })
     }
 
     pub const fn filter(&self) -> &RowFilter {
@@ -146,7 +153,8 @@ impl TakenRows {
                 return Err(RowsError::Lost);
             }
         }
-        Ok(())
+        let first = self.batches.values().map(|begun| begun.batch).min();
+        Ok(balance::send_rows_that_came_back(&self.pool, &self.come_back.lock().await, first).await?)
     }
 
     /// Records the labels that the builders of these files have given to rows with a key.
@@ -261,19 +269,39 @@ struct StoredBatch {
     notes_rereads: bool,
     watermark: Option<String>,
     refusal: Arc<OnceLock<Opening>>,
+    old_rows: OldRows,
+    come_back: Arc<Mutex<Vec<Uuid>>>,
 }
 
 impl StoredBatch {
     /// Beyond the usual lookback, a build takes only rows that are owed or withdrawn. This returns the others, and
     /// stores the keys of those that wait for a person.
     async fn report_old_rows(&self, offer: &RowOffer) -> Result<Vec<Uuid>, StoreError> {
-        let (keys, digests) = &offer.old;
-        if keys.is_empty() {
+        if offer.old.0.is_empty() {
             return Ok(Vec::new());
         }
-        let too_old = balance::report_old_rows(&self.pool, self.id, keys, digests).await?;
-        name_rows(&self.pool, self.id, offer, &too_old.iter().copied().collect()).await?;
-        Ok(too_old)
+        let reported = balance::report_old_rows(&self.pool, self.id, &offer.old, self.old_rows).await?;
+        self.come_back.lock().await.extend(reported.come_back);
+        let mut too_old: HashSet<_> = reported.unsent.into_iter().collect();
+        too_old.extend(self.report_incomplete_pieces(offer, &too_old).await?);
+        name_rows(&self.pool, self.id, offer, &too_old).await?;
+        Ok(too_old.into_iter().collect())
+    }
+
+    /// Makes the old rows of each piece wait for one decision, if the build could take some but not those in `too_old`.
+    async fn report_incomplete_pieces(
+        &self,
+        offer: &RowOffer,
+        too_old: &HashSet<Uuid>,
+    ) -> Result<Vec<Uuid>, StoreError> {
+        let incomplete = Vec::from_iter(offer.in_pieces_of(too_old));
+        if incomplete.is_empty() {
+            return Ok(Vec::new());
+        }
+        let waiting = offer.in_pieces_of(&preview::owed(&self.pool, &incomplete).await?.into_iter().collect());
+        let (keys, digests) = &offer.old;
+        let old = keys.iter().copied().zip(digests.iter().copied()).filter(|(key, _)| waiting.contains(key)).unzip();
+        Ok(balance::report_old_rows(&self.pool, self.id, &old, OldRows::OfIncompletePieces).await?.unsent)
     }
 
     /// Records that the query still returns these rows, so that a purge keeps their keys. Rows beyond the usual
@@ -289,7 +317,7 @@ impl StoredBatch {
 
     async fn store(&self, offer: &RowOffer) -> Result<Vec<u32>, RowsError> {
         let too_old = self.report_old_rows(offer).await?;
-        let taken = rows::take(&self.pool, self.id, offer.first, &offer.keys, &offer.digests, &too_old)
+        let taken = rows::take(&self.pool, self.id, offer.first, &offer.keys, &offer.digests, &too_old, &offer.pieces)
             .await?
             .ok_or(RowsError::Lost)?;
         self.note_rereads(offer, &taken).await?;

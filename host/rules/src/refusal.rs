@@ -1,7 +1,11 @@
 //! An approver's refusal of a file, and what the next approver is told about it.
 
 use serde::Deserialize;
+use time::OffsetDateTime;
 use uuid::Uuid;
+
+use crate::policy::Conditions;
+use crate::zone::Zone;
 
 /// The most characters that are quoted from a person's name or reason.
 const QUOTED: usize = 300;
@@ -65,10 +69,15 @@ impl ApproverRefusal {
 
 impl ComparisonWithRefused {
     /// The warning for an approver. `None` if the refused file belongs to another delivery, and has none of the new rows.
-    pub fn warning(&self) -> Option<String> {
+    /// With several queries, a new row may still belong to a refused one.
+    pub fn warning(&self, has_several_queries: bool) -> Option<String> {
         let file = match (&self.other_delivery, self.rows) {
             (None, _) => "an earlier version of this file".to_owned(),
-            (Some(_), Some(RepeatedRows { repeated: 0, .. })) => return None,
+            (Some(key), Some(RepeatedRows { repeated: 0, .. })) => {
+                let refusal = self.refusal.sentence(&format!("the file of the delivery “{key}”"));
+                let advice = "Its rows are not in this file, so refuse this one if any of its rows belongs to them.";
+                return has_several_queries.then(|| format!("{refusal} {advice}"));
+            }
             (Some(key), _) => format!("the file of the delivery “{key}”"),
         };
         // A new file also has the rows that have become due since, so its content differs although nothing was corrected.
@@ -89,14 +98,42 @@ impl ComparisonWithRefused {
     }
 }
 
+/// The warning for a file that is rebuilt on a later day than its original job was created.
+pub fn old_dates(created_at: OffsetDateTime, conditions: &Conditions, zone: &Zone) -> Option<String> {
+    warn_of_dates(created_at, conditions.now, zone, conditions.keyed.filtered_queries() > 0)
+}
+
+fn warn_of_dates(created_at: OffsetDateTime, now: OffsetDateTime, zone: &Zone, has_ledger: bool) -> Option<String> {
+    let day = zone.at(created_at).date();
+    let (rows, next) =
+        if has_ledger { (" with `--rows owed`", "the next file takes its rows") } else { ("", "create a new job") };
+    (day < zone.at(now).date()).then(|| {
+        format!(
+            "The rebuilt file keeps its original time, so dates that depend on it, such as an execution date, are those \
+             of {day}. For current dates, an operator can give this delivery up{rows}, and {next}."
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    #[test]
+    fn dates_are_old_from_the_next_day_in_the_zone_of_the_destination() {
+        let evening = OffsetDateTime::UNIX_EPOCH + time::Duration::hours(22);
+        let later = evening + time::Duration::minutes(90);
+        let berlin = Zone::try_from("Europe/Berlin".to_owned()).unwrap();
+        assert_eq!(warn_of_dates(evening, later, &Zone::default(), true), None);
+        assert!(warn_of_dates(evening, later, &berlin, true).unwrap().contains("1970-01-01. For current dates"));
+        assert!(!warn_of_dates(evening, later, &berlin, false).unwrap().contains("--rows"));
+    }
+
     fn warning(other: Option<&str>, has_same_content: Option<bool>, rows: Option<[u64; 3]>) -> Option<String> {
         let refusal = ApproverRefusal { job: Uuid::nil(), by: "anna".to_owned(), reason: Some("too high".to_owned()) };
         let rows = rows.map(|[refused, repeated, unchanged]| RepeatedRows { refused, repeated, unchanged });
-        ComparisonWithRefused { refusal, other_delivery: other.map(str::to_owned), has_same_content, rows }.warning()
+        ComparisonWithRefused { refusal, other_delivery: other.map(str::to_owned), has_same_content, rows }
+            .warning(false)
     }
 
     #[test]

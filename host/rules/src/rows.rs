@@ -10,6 +10,11 @@ use serde::{Deserialize, Serialize};
 pub const DELIVERED_UNTIL: &str = "delivered_until";
 /// Its value before the first delivery.
 pub const NOTHING_DELIVERED: &str = "1970-01-01T00:00:00Z";
+/// The longest lookback of a balance.
+pub const LONGEST_BALANCE_DAYS: u64 = 3650;
+/// The advice for a query with a watermark, whose balance is missing or could reach further back.
+pub const RAISE_THE_BALANCE: &str = "The query's watermark hides a row that is released or entered after its lookback, \
+    and only a balance that reaches back to that row reports it. Set `balance = \"3650d\"` under [destination.rules].";
 /// A query's `find_by` has at most this many columns, because each adds an entry for every row.
 pub const MOST_SEARCH_COLUMNS: usize = 4;
 
@@ -91,6 +96,12 @@ impl RowRules {
         self.queries.values().any(KeyedQuery::withholds)
     }
 
+    /// True if there is no daily balance, or if it ends before both the longest lookback and the purged rows.
+    pub fn balance_could_reach_further(&self) -> bool {
+        let furthest = self.keep_seconds.map_or(u64::MAX, |kept| kept / 2).min(LONGEST_BALANCE_DAYS * 86_400);
+        self.balance_seconds.is_none_or(|reach| reach < furthest)
+    }
+
     /// True if the periods of schedules do not decide which rows are sent, so that they can overlap without harm.
     pub fn ignores_periods(&self, parameters: &[String]) -> bool {
         self.withholds() || !(self.queries.is_empty() || parameters.iter().any(|name| name == "period_start"))
@@ -122,6 +133,11 @@ pub struct RowConditions {
 }
 
 impl RowConditions {
+    /// How many queries leave out the rows that were already sent.
+    pub fn filtered_queries(&self) -> usize {
+        self.queries.values().filter(|query| query.withholds()).count()
+    }
+
     pub fn are_in_pieces(&self) -> bool {
         self.queries.values().any(|query| query.in_pieces)
     }
@@ -160,8 +176,8 @@ impl RowsWait {
                  `waybill row skip --keys`, then run `waybill partner resume NAME --rows-complete`."
             }
             Self::EarlierFiles => {
-                "The ledger may be missing rows that were sent or written off, because it is new or a skip had \
-                 misspelled keys. Jobs are paused, because those rows would be sent. Add them with `waybill row \
+                "The ledger may be missing rows that were sent or written off, because it is new or was purged, or a \
+                 skip had misspelled keys. Jobs are paused, because those rows would be sent. Add them with `waybill row \
                  skip --keys`, then run `waybill partner resume NAME --rows-complete`."
             }
             Self::OtherReceiver => {
@@ -186,10 +202,11 @@ impl RowsWait {
                  that the query returns is sent. Jobs wait for `waybill partner resume NAME --answer yes|no`."
             }
             Self::Purged => {
-                "A job has new parameters, and old rows have been purged from the ledger. Does the partner already \
-                 have the old rows that these parameters select? If yes, the query continues from the last file. If \
-                 no, the query starts from 1970, and purged rows are sent again. Jobs wait for `waybill partner \
-                 resume NAME --answer yes|no`."
+                "Old rows have been purged from the ledger, and a job has new parameters or its query has lost its \
+                 watermark. Does the partner already have old rows that it selects? If no, every row that the ledger \
+                 lacks is sent, and so purged rows are sent again. If yes, a query with a watermark continues from the \
+                 last file, and for one without you must then skip the old rows. Jobs wait for `waybill partner \
+                 resume NAME --answer yes|no`, or until the change is undone."
             }
         }
     }

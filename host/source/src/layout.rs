@@ -9,6 +9,8 @@ pub struct Layout {
     pub unique: Vec<String>,
     /// The columns of that table whose default is the current time.
     pub set_to_now: Vec<String>,
+    /// The columns of that table that the database sets again with every update. A trigger that does so is not seen.
+    pub set_on_update: Vec<String>,
 }
 
 #[derive(Debug, Clone)]

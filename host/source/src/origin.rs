@@ -16,7 +16,7 @@ pub struct Origin {
     pub stalled: Option<String>,
     /// Warnings about conditions that may lose rows, each with its remedy.
     pub doubts: Vec<String>,
-    /// A warning, if row-level security applies to a table of the query. It is checked only when the query is described.
+    /// A warning, if row-level security applies to a table of the query.
     pub row_security: Option<String>,
     /// The type of each column, as far as it decides how a value is spelt. These are stored too.
     pub spellings: Vec<String>,

@@ -14,7 +14,12 @@ pub type Row = Vec<Value>;
 /// Opens a query by its configured name. The host binds the tenant by itself.
 pub fn rows(query: &str, parameters: &[Setting]) -> Result<Rows, Failure> {
     let handle = source::open(query, parameters)?;
-    Ok(Rows { columns: handle.columns(), handle: Some(handle), unpacked: Vec::new().into_iter() })
+    Ok(Rows {
+        columns: handle.columns(),
+        handle: Some(handle),
+        unpacked: Vec::new().into_iter(),
+        must_be_equal: Vec::new(),
+    })
 }
 
 /// Fails if several columns have the name, because a join can add a second one whose values mean something else.
@@ -22,10 +27,12 @@ pub(crate) fn find_column<'a>(columns: &'a [Column], name: &str) -> Result<Optio
     let mut found = columns.iter().enumerate().filter(|(_, column)| column.name == name);
     match (found.next(), found.next()) {
         (only, None) => Ok(only),
-        _ => Err(Failure::Invalid(format!(
-            "the query returns several columns named {name:?}; rename the others with AS"
-        ))),
+        _ => Err(ambiguous(name)),
     }
+}
+
+fn ambiguous(name: &str) -> Failure {
+    Failure::Invalid(format!("the query returns several columns named {name:?}; rename the others with AS"))
 }
 
 /// The rows of one query, in its order. After a failure or the end there is nothing more.
@@ -33,6 +40,8 @@ pub struct Rows {
     columns: Vec<Column>,
     handle: Option<source::Rows>,
     unpacked: IntoIter<Value>,
+    /// The places of two columns with one name, by which one of them was picked.
+    must_be_equal: Vec<(usize, usize)>,
 }
 
 impl Rows {
@@ -42,17 +51,36 @@ impl Rows {
     }
 
     /// The values of these columns in each row, wherever the query has them. It fails if the query lacks one, or
-    /// has two of that name.
+    /// if two of that name have different values.
     pub fn named<const N: usize>(
-        self,
+        mut self,
         names: [&str; N],
     ) -> Result<impl Iterator<Item = Result<[Value; N], Failure>> + use<N>, Failure> {
         let mut places = [0; N];
         for (place, name) in places.iter_mut().zip(names) {
-            let found = find_column(&self.columns, name)?.map(|(place, _)| place);
+            let found = self.place_of(name);
             *place = found.ok_or_else(|| Failure::Invalid(format!("the query has no column {name}")))?;
         }
         Ok(self.map(move |row| row.map(|row| places.map(|place| row.get(place).cloned().unwrap_or(Value::Null)))))
+    }
+
+    /// The place of the first column with this name. Reading fails at a row in which another one differs from it.
+    pub(crate) fn place_of(&mut self, name: &str) -> Option<usize> {
+        let mut places = self.columns.iter().enumerate().filter(|(_, column)| column.name == name).map(|(at, _)| at);
+        let first = places.next()?;
+        self.must_be_equal.extend(places.map(|other| (first, other)));
+        Some(first)
+    }
+
+    fn require_equal_values(&self, batch: &Batch) -> Result<(), Failure> {
+        for &(first, other) in &self.must_be_equal {
+            let values = |at| (at..batch.cells.len()).step_by(self.columns.len()).map(|cell| batch.cell(cell));
+            if values(first).zip(values(other)).any(|(one, two)| one.text != two.text || one.is_null() != two.is_null())
+            {
+                return Err(ambiguous(self.columns.get(first).map_or("", |column| &column.name)));
+            }
+        }
+        Ok(())
     }
 
     /// The next rows, without an allocation for each value. Use either this or the iterator.
@@ -62,6 +90,7 @@ impl Rows {
         }
         let Some(handle) = self.handle.take() else { return Ok(None) };
         let batch = Some(handle.next_batch()?).filter(|batch| !batch.cells.is_empty());
+        batch.iter().try_for_each(|batch| self.require_equal_values(batch))?;
         self.handle = batch.is_some().then_some(handle);
         Ok(batch)
     }

@@ -13,6 +13,7 @@ from life import SECONDS_TO_NOTICE
 from rig import WAYBILL
 from servers import free_port, openssh, run
 
+from .documents import MEMBERS, Documents
 from .shop import QUERIES, Shop
 
 # The days between its mornings.
@@ -23,14 +24,15 @@ class OrdinaryYear:
     def __init__(self, waybill: Installation, stack: ExitStack, seed: int) -> None:
         self.waybill, self.stack, self.random, self.today = waybill, stack, Random(seed), 0
         self.shops = [Shop(waybill, name, seed) for name in QUERIES]
+        self.all: list[Shop | Documents] = [*self.shops, *(Documents(waybill, name, seed) for name in MEMBERS)]
 
     def files(self) -> int:
-        return sum(len(shop.files) for shop in self.shops)
+        return sum(len(shop.files) for shop in self.all)
 
     def live(self) -> None:
         self.install()
         for days in YEAR:
-            for shop in self.shops:
+            for shop in self.all:
                 shop.enter_rows()
                 shop.release_holds(0.3)
                 # This stands for the daily balance, which sees the rows some hours before the next run does.
@@ -39,7 +41,7 @@ class OrdinaryYear:
             self.change_settings()
             self.next_morning(days)
             print(run(WAYBILL, "purge"))
-        for shop in self.shops:
+        for shop in self.all:
             shop.release_holds(1)
             shop.post("row-balances")
         self.next_morning(1)
@@ -48,8 +50,9 @@ class OrdinaryYear:
         self.waybill.sql("CREATE SCHEMA source")
         port = free_port()
         self.stack.enter_context(openssh(port))
+        for one in self.all:
+            one.add_partner(f"sftp://{getpass.getuser()}@127.0.0.1:{port}")
         for shop in self.shops:
-            shop.add_partner(f"sftp://{getpass.getuser()}@127.0.0.1:{port}")
             # The clock jumps over many runs.
             shop.edit("^cron", 'missed = "merge"\ncron')
         self.waybill.start()
@@ -77,7 +80,7 @@ class OrdinaryYear:
 
     def compare(self) -> str | None:
         self.waybill.wait_until_idle()
-        for shop in self.shops:
+        for shop in self.all:
             shop.work()
             if items := shop.items():
                 return f"quiet: {shop.name} is healthy, and status lists {items}"

@@ -91,8 +91,9 @@ impl KeyedDestination {
         }
         let batch = begun["Begun"]["rows"]["batch"].as_i64().with_context(|| begun.to_string())?;
         let (keys, digests): (Vec<_>, Vec<_>) = rows.iter().map(|row| (key(*row), i64::from(*row))).unzip();
-        let positions =
-            store::rows::take(&self.worker, batch, 0, &keys, &digests, &[]).await?.context("the batch is closed")?;
+        let positions = store::rows::take(&self.worker, batch, 0, &keys, &digests, &[], &[])
+            .await?
+            .context("the batch is closed")?;
         assert_eq!(self.ask(&format!("finish_rows({batch}, {}, true)", rows.len())).await?, true);
         Ok((0..).zip(rows).filter(|(position, _)| positions.contains(position)).map(|(_, row)| *row).collect())
     }

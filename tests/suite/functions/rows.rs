@@ -156,9 +156,17 @@ async fn many_rows_of_a_failed_file_are_taken_again_quickly_despite_stale_planne
     let rules = serde_json::from_value(acme.ask("rules #> '{rows,queries}' FROM destinations").await?)?;
     for outcome in [FAILED, Completed] {
         let of = acme.running().await?;
-        let asked =
-            [("rows".to_owned(), AskedQuery { scope: String::new(), covers: true, period_end: None, since: None })]
-                .into();
+        let asked = [(
+            "rows".to_owned(),
+            AskedQuery {
+                scope: String::new(),
+                covers: true,
+                lower_bound: rows::LowerBound::Watermark,
+                period_end: None,
+                since: None,
+            },
+        )]
+        .into();
         let new = NewBatches {
             destination: acme.destination,
             rules: &rules,
@@ -171,7 +179,7 @@ async fn many_rows_of_a_failed_file_are_taken_again_quickly_despite_stale_planne
                 other => assert!(matches!(other, Beginning::Again)),
             }
         };
-        let taken = rows::take(&acme.worker, batch, 0, &keys, &digests, &[]).await?.unwrap();
+        let taken = rows::take(&acme.worker, batch, 0, &keys, &digests, &[], &[]).await?.unwrap();
         assert!(taken.len() == keys.len() && rows::finish(&acme.worker, batch, 33_000, true).await?);
         acme.publish(super::fixture::Build { of, taken }, outcome).await?;
         sqlx::query("ANALYZE row_entries, row_debts").execute(&acme.admin).await?;

@@ -53,6 +53,51 @@ async fn a_replica_of_mariadb_names_the_missing_right_and_is_behind_while_it_is_
 }
 
 #[tokio::test]
+async fn a_read_only_mysql_server_without_a_channel_is_in_doubt() -> anyhow::Result<()> {
+    let server = MysqlServer::start().await?;
+    server.sql("GRANT ALL ON *.* TO reader@'%'").await?;
+    assert!(!origin_at(&server.url()).await?.doubts.concat().contains("may be missed"));
+    server.sql("SET GLOBAL read_only = 1").await?;
+    assert!(origin_at(&server.url()).await?.doubts.concat().contains("may be a copy that lags"));
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "it needs MySQL; `make mysql-check` runs it"]
+async fn a_secondary_of_a_mysql_replication_group_is_in_doubt_until_its_reads_wait() -> anyhow::Result<()> {
+    let ports = [free_port()?, free_port()?];
+    let member = async |id: usize| {
+        let options = format!(
+            "--server-id={} --log-bin=log --gtid-mode=on --enforce-gtid-consistency=on --report-host=127.0.0.1 \
+             --plugin-load-add=group_replication.so --group-replication-start-on-boot=off \
+             --group-replication-group-name=aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa --group-replication-recovery-get-public-key=on \
+             --group-replication-ip-allowlist=127.0.0.1 --group-replication-local-address=127.0.0.1:{} \
+             --group-replication-group-seeds=127.0.0.1:{} --group-replication-ssl-mode=disabled --group-replication-recovery-use-ssl=off",
+            id + 1,
+            ports[id],
+            ports[0]
+        );
+        let server = MysqlServer::with_options(&options.split(' ').collect::<Vec<_>>()).await?;
+        let rights = "GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO reader@'%'; RESET BINARY LOGS AND GTIDS";
+        let first = if id == 0 { "ON" } else { "OFF" };
+        let start = "START GROUP_REPLICATION USER = 'reader', PASSWORD = 'se@cret'";
+        let started =
+            server.sql(&format!("{rights}; SET GLOBAL group_replication_bootstrap_group = {first}; {start}")).await;
+        started.context(std::fs::read_to_string(server.path("log.err"))?)?;
+        anyhow::Ok(server)
+    };
+    let (primary, secondary) = (member(0).await?, member(1).await?);
+    let online = "SELECT count(*) FROM performance_schema.replication_group_members WHERE member_state = 'ONLINE'";
+    wait::until("both members", async || Ok((secondary.sql(online).await? == "2").then_some(()))).await?;
+    let doubts = async |server: &MysqlServer| anyhow::Ok(origin_at(&server.url()).await?.doubts.concat());
+    assert!(!doubts(&primary).await?.contains("may be missed"));
+    assert!(doubts(&secondary).await?.contains("a member of a replication group"));
+    secondary.sql("SET GLOBAL group_replication_consistency = 'BEFORE'").await?;
+    assert!(!doubts(&secondary).await?.contains("may be missed"));
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_replica_of_mariadb_is_behind_while_a_transaction_is_still_arriving() -> anyhow::Result<()> {
     let (primary, replica) = tokio::try_join!(
         MysqlServer::with_options(&["--log-bin=log", "--server-id=7", "--binlog-format=row"]),

@@ -269,6 +269,14 @@ impl DestinationVersion {
     }
 }
 
+impl DestinationVersion {
+    /// True if any row may belong to any other, because it sends a set or filters several queries.
+    pub fn has_related_rows(&self) -> bool {
+        let filtered: Vec<_> = self.rows.queries.values().filter(|query| query.withholds()).collect();
+        filtered.len() > 1 || (!self.member_names.is_empty() && filtered.iter().any(|query| !query.in_pieces))
+    }
+}
+
 /// A query that a builder is told to read.
 struct QueryRead<'a> {
     builder: &'a ComponentFile,

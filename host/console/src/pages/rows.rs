@@ -107,7 +107,7 @@ pub(super) fn give_up(job: Uuid, has_rows: bool, is_partial_set: bool) -> Form {
     let mut decisions = vec![
         ("owed", "go into the next file whose query returns them"),
         ("written_off", "are written off, and will not be sent"),
-        ("held", "are put on hold until their values change"),
+        ("held", "are put on hold"),
     ];
     if is_partial_set {
         decisions.push(("all_owed", "are all owed, because the partner discards the files that have arrived"));

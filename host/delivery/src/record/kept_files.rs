@@ -9,7 +9,6 @@ use waybill_plugin::{BuiltDelivery, OutgoingFile};
 use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::status::FailureReason;
 use waybill_rules::keeping::KeptFile;
-use waybill_rules::refusal::ComparisonWithRefused;
 use waybill_rules::stored_text::SAME_CONTENT;
 use waybill_spool::{Spool, SpoolFile};
 use waybill_store::kept_files::{self, Keeping, KeptOutcome, StoredFile};
@@ -102,7 +101,9 @@ impl JobRecord {
         // A file that is built again after a refusal always needs an approval.
         if self.keeping.approval || self.conditions.refusal().is_some() || !reasons.is_empty() {
             let refused = kept_files::compare_with_refused(&self.pool, self.job).await?;
-            reasons.splice(0..0, refused.iter().filter_map(ComparisonWithRefused::warning));
+            let has_several_queries = self.conditions.keyed.filtered_queries() > 1;
+            reasons.splice(0..0, refused.iter().filter_map(|one| one.warning(has_several_queries)));
+            reasons.extend(self.old_dates.clone());
         }
         Ok((!reasons.is_empty()).then(|| reasons.join(" ")))
     }

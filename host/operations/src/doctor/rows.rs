@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use waybill_rules::attention::AttentionKind;
+use waybill_rules::rows::RAISE_THE_BALANCE;
 use waybill_store::rows::owed::RowNote;
 
 use super::diagnosis::{Diagnosis, check_at};
@@ -11,6 +12,9 @@ use crate::owed::kinds;
 fn finding(RowNote { check, destination_name, detail, .. }: &RowNote) -> String {
     match check {
         AttentionKind::RowsToFollow => format!("{destination_name}: owed rows{}", crate::titles::of_query(detail)),
+        AttentionKind::NoBalance if detail == "reach" => {
+            format!("{destination_name}: its balance could reach further back")
+        }
         AttentionKind::NoBalance => format!("{destination_name}: its rows are not balanced"),
         _ => format!("{destination_name}: {detail}"),
     }
@@ -21,8 +25,8 @@ pub(super) fn notes(found: &[RowNote]) -> Vec<Diagnosis> {
         (AttentionKind::RowsToFollow, "These rows are owed, and go into the next file."),
         (
             AttentionKind::SourceInDoubt,
-            "These conditions in the source may cause rows to be missed. Each finding clears when a build no \
-             longer detects it.",
+            "These conditions in the source may cause rows to be missed. Each finding clears when a build or balance \
+             no longer detects it.",
         ),
         (
             AttentionKind::QueryUnchecked,
@@ -33,11 +37,7 @@ pub(super) fn notes(found: &[RowNote]) -> Vec<Diagnosis> {
             "The partner is not notified when a row is deleted or drops out of these queries. If they need to \
              know, keep returning the row with a column that marks it as deleted. Otherwise snooze this note.",
         ),
-        (
-            AttentionKind::NoBalance,
-            "A row that is committed too late for the query's lookback is missed without warning. Set `balance = \
-             \"90d\"` under [destination.rules] to check for such rows daily.",
-        ),
+        (AttentionKind::NoBalance, RAISE_THE_BALANCE),
     ]);
     // A note gets a check even if its kind is not expected here.
     for note in found {

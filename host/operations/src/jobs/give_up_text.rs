@@ -44,8 +44,9 @@ pub(super) fn question(found: &Record, facts: &Delivery) -> Message {
     Message::new(format!(
         "Nothing was changed. Is the partner still owed {}? Use `owed` to send them in the next file, \
          `written-off` to leave them unsent (for example, if they were paid by hand), or `held` to put them on \
-         hold until their values change.{of_set}{}",
+         hold{}.{of_set}{}",
         subject(found, facts),
+        if is_released_by_change(found) { " until their values change" } else { "" },
         unexplained(found.family.standing(&found.job).as_ref())
     ))
 }
@@ -59,6 +60,11 @@ pub fn unexplained(standing: Option<&Standing>) -> &'static str {
     } else {
         ""
     }
+}
+
+/// With several queries, a corrected row stays on hold with the others.
+fn is_released_by_change(found: &Record) -> bool {
+    found.conditions.keyed.filtered_queries() < 2
 }
 
 pub(super) fn effect(found: &Record, facts: &Delivery, decision: RowsDecision) -> String {
@@ -77,11 +83,11 @@ pub(super) fn effect(found: &Record, facts: &Delivery, decision: RowsDecision) -
             };
         }
         RowsDecision::WrittenOff => format!(" Written off, and excluded from later files: {rows}."),
-        RowsDecision::Held if found.waits_for_a_person() => {
-            format!(" On hold until the file is retried, or their values change: {rows}.")
-        }
         RowsDecision::Held => {
-            format!(" On hold until their values change, or you mark them as owed or written off: {rows}.")
+            let decision =
+                if found.waits_for_a_person() { "the file is retried" } else { "you mark them as owed or written off" };
+            let change = if is_released_by_change(found) { ", or their values change" } else { "" };
+            format!(" On hold until {decision}{change}: {rows}.")
         }
     };
     if owed.counts.contains_key(&WhyOwed::OnItsWay) {

@@ -5,6 +5,7 @@ use waybill_rules::ids::{DestinationId, JobId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::Conditions;
+use waybill_rules::refusal::old_dates;
 use waybill_store::rows::decisions::{self, RowsDecision};
 use waybill_store::{self as store, NewReplacement, OpenAttempt, Pool, ReplacementRefused, StoreError};
 
@@ -93,6 +94,13 @@ pub async fn replace(pool: &Pool, job: JobRef, request: ReplaceRequest) -> Resul
     }));
     notes.extend(family.note_on_later_delivery(&conditions));
     let original = JobRef { tenant: job.tenant, id: job.replaces.unwrap_or(job.id) };
+    // Giving up is no way to current dates while the partner may have the first file.
+    if explain::kept_file::source_of_replacement(&conditions) == Some(Consequence::BuiltAnew)
+        && family.arrivals().next().is_none()
+    {
+        let zone = explain::zone(pool, job.tenant, job.destination).await?;
+        notes.extend(old_dates(family.original(&job).created_at, &conditions, &zone));
+    }
     let note = job
         .replaces
         .map(|original| format!("{} is itself a retry, so the original job is retried: {original}.", job.id));

@@ -106,7 +106,7 @@ fn of_concern(kind: &AttentionKind) -> Option<Texts> {
             headline: "A partner's answers cannot be fetched",
             meaning: "A refusal may go unseen until this is fixed.",
             advice: "You may miss a refusal while answers cannot be fetched. Fix the cause, then run `waybill answer \
-                     fetch`.",
+                     fetch DESTINATION`.",
         },
         AttentionKind::AnswerOverdue => Texts {
             badge: "Answer is overdue",

@@ -35,7 +35,8 @@ pub(crate) async fn read(
 }
 
 fn cause_of_wait(change: &LedgerChange) -> Option<String> {
-    let purged = "A job has new parameters, and old rows have been purged from the ledger.";
+    let purged =
+        "Old rows have been purged from the ledger, and a job has new parameters or its query has lost its watermark.";
     ledger_change::sentence(change).or_else(|| (change.wait == RowsWait::Purged).then(|| purged.to_owned()))
 }
 

@@ -103,8 +103,8 @@ impl RecoveryPlan {
                 evidence.lost_requests.iter().map(request_line).collect(),
             ),
             (
-                "These destinations are disabled. Repeat their lost requests. Then, for each that should be \
-                 active, run `waybill partner resume NAME --reason WHY`:",
+                "These destinations are disabled. Repeat their lost requests. If a job no longer exists, keep its rows \
+                 back with `waybill row skip --keys`. Then, for each that should be active, run `waybill partner resume NAME --reason WHY`:",
                 evidence.disabled.clone(),
             ),
             ("No journal shows that these open jobs were sent, so they will continue:", unsent.collect()),

@@ -111,7 +111,7 @@ fn reused_keys(balanced: &BalancedQuery) -> impl Iterator<Item = String> {
 }
 
 fn query_in_words(balanced: &BalancedQuery) -> String {
-    let BalanceFigures { subject, horizon, shares, notes } = figures(balanced);
+    let BalanceFigures { subject, horizon, shares, notes, .. } = figures(balanced);
     let in_words = |share: &BalanceShare| {
         let amounts = if share.amounts.is_empty() { String::new() } else { format!(" (total {})", share.amounts) };
         format!("{} {}{amounts}", grouped(share.rows), row_words::standing(share.standing))
@@ -145,7 +145,10 @@ fn figures(balanced: &BalancedQuery) -> BalanceFigures {
         sentences.push(format!("The amount of {} has changed since it was sent.", counted(amounts, "row")));
     }
     if let reused @ 1.. = balanced.reused_keys.count {
-        sentences.push(format!("The partner may lack {} with a reused key.", counted(reused, "new row")));
+        sentences.push(format!(
+            "The partner may lack {} with a reused key. If edits move the column that `created` names, remove that setting.",
+            counted(reused, "new row")
+        ));
     }
     if changed > 0 {
         let rows = counted(changed, "row");
@@ -159,7 +162,13 @@ fn figures(balanced: &BalancedQuery) -> BalanceFigures {
     sentences.extend(
         balanced.not_checked.iter().map(|why| format!("The query \"{}\" was not fully checked: {why}", balanced.query)),
     );
-    BalanceFigures { subject: subject.join(", "), horizon: balanced.horizon, shares, notes: sentences }
+    BalanceFigures {
+        subject: subject.join(", "),
+        horizon: balanced.horizon,
+        shares,
+        changed_rows: changed,
+        notes: sentences,
+    }
 }
 
 /// Runs a balance. `reach` is its lookback, which defaults to the one in the destination's rules. `within` is its time
@@ -181,12 +190,9 @@ pub async fn balance(
     }
     let reach = reach.or(version.rows.balance_seconds.map(Duration::from_secs)).unwrap_or(DEFAULT_REACH);
     let read = async {
-        let (spool, mut queries) = (Spool::open(&std::env::temp_dir()).map_err(|error| error.to_string())?, Vec::new());
-        for record in &in_force {
-            let one = Balance { pool, spool: &spool, destination, record, reach };
-            queries.extend(Box::pin(one.run()).await.map_err(|error| error.to_string())?);
-        }
-        Ok(queries)
+        let spool = Spool::open(&std::env::temp_dir()).map_err(|error| error.to_string())?;
+        let balance = Balance { pool, spool: &spool, destination, reach };
+        Box::pin(balance.run(&in_force)).await.map_err(|error| error.to_string())
     };
     let late = |_| Err(format!("they were not read within {}", humantime::format_duration(within)));
     let queries = match tokio::time::timeout(within, read).await.unwrap_or_else(late) {

@@ -6,8 +6,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::ids::{DestinationId, TenantId};
+use waybill_rules::rows::RowRules;
 use waybill_store::Pool;
 use waybill_store::rows::decisions;
+use waybill_store::rows::owed::{self, WhyOwed};
 use waybill_store::rows::records::{self, Fate, JobWithRow};
 
 use super::keys::{self, Key, SPELLING, some_of};
@@ -52,7 +54,7 @@ pub struct ReleasedRows {
     pub unknown_deliveries: BTreeSet<String>,
     /// The named keys that do not count as sent, each with the values of its columns.
     pub not_withheld: Vec<Vec<String>>,
-    /// With `refused`: sentences about the refused rows that are not sent again.
+    /// Sentences about rows that are not sent again: refused ones, or those that the marked rows may belong to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub left_out: Vec<String>,
 }
@@ -131,7 +133,9 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
             let (named, digests): (Vec<_>, Vec<_>) =
                 keys::named_rows(pool, &record, request.keys, request.key_file).await?.into_iter().unzip();
             let mut withheld = withheld(pool, tenant, &[], &digests, &mut answer).await?;
-            withheld.extend(decisions::rows_awaiting_decision(pool, &digests).await?);
+            let waiting = decisions::rows_awaiting_decision(pool, &digests).await?;
+            answer.left_out.extend(warning_about_related_rows(pool, tenant, destination, waiting.len() as u64).await?);
+            withheld.extend(waiting);
             let others = named.into_iter().zip(digests).filter(|(_, digest)| !withheld.contains(digest));
             answer.not_withheld = others.map(|(key, _)| key).collect();
             plan.push((record.id, withheld));
@@ -168,6 +172,31 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
         }
     }
     Ok(answer)
+}
+
+/// A warning if some of the rows that wait for a decision are `marked`, and others, to which they may belong, are not.
+async fn warning_about_related_rows(
+    pool: &Pool,
+    tenant: Uuid,
+    destination: Uuid,
+    marked: u64,
+) -> Result<Option<String>, OperationError> {
+    if marked == 0 {
+        return Ok(None);
+    }
+    let terms = waybill_store::registered_terms(pool, TenantId(tenant), DestinationId(destination)).await?;
+    let rules = terms.map(|terms| RowRules::from_stored(&terms.rules)).transpose()?.unwrap_or_default();
+    let effect = if rules.queries.values().any(|query| query.in_pieces) {
+        "A marked row waits for those in its piece."
+    } else if rules.queries.values().filter(|query| query.withholds()).count() > 1 {
+        "Mark those that belong to these rows before the next file, or they are sent apart."
+    } else {
+        return Ok(None);
+    };
+    let owed = owed::summary(pool, destination).await?.owed;
+    let waiting: u64 = [WhyOwed::Held, WhyOwed::Late, WhyOwed::Unsure].iter().filter_map(|why| owed.get(why)).sum();
+    Ok((waiting > marked)
+        .then(|| format!("A decision is still needed for {}. {effect}", counted(waiting - marked, "other row"))))
 }
 
 /// Those of the rows that count as sent, because of these files if any are named. It refuses if one is in a file that

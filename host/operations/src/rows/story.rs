@@ -223,8 +223,8 @@ impl Sources<'_> {
                 )
             }
             (RowStanding::Owed, _) => step(
-                "Wait for the next file, which has the row if the query returns it. Do not send it another way: the \
-                 partner would get it twice.",
+                "Wait for the next file, which has the row if the query returns it and no row that it belongs to needs \
+                 a decision. Do not send it another way: the partner would get it twice.",
                 last_job,
             ),
             (RowStanding::OnItsWay, _) => {

@@ -3,19 +3,26 @@
 //! A wrong query fails its jobs. If its database could not be reached, nothing is known about the query, and its jobs
 //! go back to the queue.
 
+use waybill_bundle::DestinationVersion;
 use waybill_remote::{Finding, FindingStatus};
-use waybill_rules::rows::{KeyedQuery, RowRules};
+use waybill_rules::rows::{DELIVERED_UNTIL, KeyedQuery, RAISE_THE_BALANCE, RowRules};
 use waybill_source::{Described, Origin, SourceError, repeated_name};
 
 /// One finding per query, and one for each thing about it that may lose rows.
-pub fn findings(examined: Vec<(Described, Option<Origin>)>, rows: &RowRules) -> Vec<Finding> {
-    let mut all = Vec::new();
+pub fn findings(examined: Vec<(Described, Option<Origin>)>, version: &DestinationVersion) -> Vec<Finding> {
+    let (rows, mut all) = (&version.rows, Vec::new());
     for (described, origin) in examined {
         let about = format!("query {}", described.query);
         let withholds = rows.queries.get(&described.query).is_some_and(KeyedQuery::withholds);
         let repeated = described.columns.as_deref().ok().and_then(repeated_name).map(|name| {
-            format!("It returns several columns named {name:?}, so a builder cannot pick one by name. Rename the others with AS.")
+            format!("It returns several columns named {name:?}, so a builder that picks one by name fails if their values differ. Rename the others with AS.")
         });
+        let has_watermark = version
+            .query_parameters
+            .get(&described.query)
+            .is_some_and(|all| all.iter().any(|one| one == DELIVERED_UNTIL));
+        let short =
+            (withholds && has_watermark && rows.balance_could_reach_further()).then(|| RAISE_THE_BALANCE.to_owned());
         all.push(wrong_key(&described, rows).unwrap_or_else(|| finding(described)));
         let Some(origin) = origin else { continue };
         let limit = origin.limit.filter(|_| withholds).map(|limit| {
@@ -24,7 +31,7 @@ pub fn findings(examined: Vec<(Described, Option<Origin>)>, rows: &RowRules) -> 
                  `max_rows` instead."
             )
         });
-        let warnings = [waybill_rows::lag_in_words(&origin), origin.row_security, limit, repeated];
+        let warnings = [waybill_rows::lag_in_words(&origin), origin.row_security, limit, repeated, short];
         for warning in warnings.into_iter().flatten().chain(origin.doubts) {
             all.push(Finding {
                 about: about.clone(),

@@ -74,14 +74,8 @@ pub async fn check(
     let recorded = store::keep_check(pool, finished(destination, by, &reached)?).await?;
     let state = store::destination_state(pool, destination.id).await?;
     let folder = if let Reached::Proven { answers, .. } = &reached { answers.clone() } else { Vec::new() };
-    let mut report = report(
-        destination,
-        manifest,
-        reached,
-        queries::findings(described, &destination.version().rows),
-        recorded,
-        state,
-    );
+    let mut report =
+        report(destination, manifest, reached, queries::findings(described, destination.version()), recorded, state);
     // After a refused login, both keys have been tried already.
     if report.server.is_some() {
         report.findings.extend(super::keys::next_login_key(destination).await);

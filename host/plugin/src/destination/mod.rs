@@ -5,6 +5,7 @@
 //! rehearsal, which several fields mention, is a run of `waybill plugin test`.
 
 pub(crate) mod batched_rows;
+pub(crate) mod content_rows;
 mod for_member;
 pub(crate) mod given_rows;
 pub(crate) mod job_inputs;
@@ -57,6 +58,8 @@ pub struct Destination {
     pub(crate) source: Arc<dyn OpenQuery>,
     /// Its builder is known to open one query, once.
     pub(crate) single_query: bool,
+    /// The rows that have the same value in this column form one piece.
+    pub(crate) piece_column: Option<String>,
     pub(crate) signing_key: Option<PrivateKey>,
     /// Where the password of its ZIP archives is stored.
     pub zip_password: Option<waybill_remote::SecretRef>,
@@ -122,6 +125,7 @@ impl Destination {
             digests: entry.digests,
             source: Arc::new(queries),
             single_query,
+            piece_column: manifest.pieces().and_then(|(_, split)| split.by.clone()),
             signing_key: entry.signing_key,
             zip_password: entry.zip_password,
             inputs: JobInputs::default(),

@@ -12,6 +12,11 @@ use crate::destination::open_query::OpenQuery;
 pub(crate) trait RowWatcher: Send + Sync {
     /// It is called with each batch before the builder gets it.
     fn see(&self, reading: &Reading, batch: &Batch);
+
+    /// The same for a builder that reads unpacked rows.
+    fn see_unpacked(&self, reading: &Reading, rows: &[Vec<Value>]) {
+        self.see(reading, &Batch::of(rows));
+    }
 }
 
 /// One pass of a builder over a query. A builder can make several.
@@ -21,6 +26,12 @@ pub(crate) struct Reading {
     pub columns: Vec<Column>,
     /// How many rows came before the current batch.
     pub position: u64,
+}
+
+impl Reading {
+    pub fn rows_in(&self, batch: &Batch) -> u64 {
+        (batch.cells.len() / self.columns.len().max(1)) as u64
+    }
 }
 
 /// A copy of the destination whose rows the watcher sees.
@@ -58,13 +69,6 @@ struct WatchedRows {
     watcher: Arc<dyn RowWatcher>,
 }
 
-impl WatchedRows {
-    fn show(&mut self, batch: &Batch) {
-        self.watcher.see(&self.reading, batch);
-        self.reading.position += (batch.cells.len() / self.reading.columns.len().max(1)) as u64;
-    }
-}
-
 impl Rows for WatchedRows {
     fn columns(&self) -> &[Column] {
         self.rows.columns()
@@ -77,7 +81,8 @@ impl Rows for WatchedRows {
     fn next(&mut self, most: u32) -> BoxFuture<'_, Result<Vec<Vec<Value>>, SourceError>> {
         Box::pin(async move {
             let rows = self.rows.next(most).await?;
-            self.show(&Batch::of(&rows));
+            self.watcher.see_unpacked(&self.reading, &rows);
+            self.reading.position += rows.len() as u64;
             Ok(rows)
         })
     }
@@ -85,7 +90,8 @@ impl Rows for WatchedRows {
     fn next_batch(&mut self) -> BoxFuture<'_, Result<Batch, SourceError>> {
         Box::pin(async move {
             let batch = self.rows.next_batch().await?;
-            self.show(&batch);
+            self.watcher.see(&self.reading, &batch);
+            self.reading.position += self.reading.rows_in(&batch);
             Ok(batch)
         })
     }

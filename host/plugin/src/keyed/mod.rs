@@ -7,6 +7,7 @@
 mod bad_rows;
 mod duplicates;
 mod offer;
+mod piece_ends;
 mod progress;
 mod stream;
 
@@ -45,7 +46,12 @@ impl RowFilter {
     /// A copy of the destination whose queries pass through this filter. It serves one build.
     pub fn apply(&self, destination: &Destination) -> Destination {
         let source = Arc::clone(&destination.source);
-        let queries = FilteredSource { filter: self.clone(), source, is_read_once: destination.single_query };
+        let queries = FilteredSource {
+            filter: self.clone(),
+            source,
+            is_read_once: destination.single_query,
+            piece_column: destination.piece_column.clone(),
+        };
         destination.clone().with_source(Arc::new(queries))
     }
 
@@ -90,6 +96,7 @@ struct FilteredSource {
     filter: RowFilter,
     source: Arc<dyn OpenQuery>,
     is_read_once: bool,
+    piece_column: Option<String>,
 }
 
 impl OpenQuery for FilteredSource {
@@ -112,14 +119,15 @@ impl OpenQuery for FilteredSource {
             // precedence.
             parameters.push((DELIVERED_UNTIL.to_owned(), filtering.query.delivered_until.clone()));
             let rows = self.source.open(name, &parameters).await?;
-            filtering.start(rows, has_own_start, usual, self.filter.spool.clone()).await
+            filtering.start(rows, has_own_start, usual, self.piece_column.as_deref(), self.filter.spool.clone()).await
         })
     }
 
     fn snapshot_with(&self, _: &Spool) -> Option<Arc<dyn OpenQuery>> {
         let RowFilter { queries, fault, spool } = &self.filter;
         let source = self.source.snapshot_with(spool).unwrap_or_else(|| Arc::clone(&self.source));
-        let once: Arc<dyn OpenQuery> = Arc::new(Self { filter: self.filter.clone(), source, ..*self });
+        let once: Arc<dyn OpenQuery> =
+            Arc::new(Self { filter: self.filter.clone(), source, piece_column: self.piece_column.clone(), ..*self });
         let spooled = |source, name: &String| {
             SpooledQuery::new(name, source, spool.clone(), Arc::clone(fault)).with_rows(0..u64::MAX)
         };

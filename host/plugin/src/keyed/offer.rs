@@ -1,6 +1,7 @@
 //! The interface between the row filter and the ledger. The filter offers chunks of rows, and the ledger takes those to be
 //! sent.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -63,6 +64,8 @@ pub struct RowOffer {
     pub digests: Vec<i64>,
     /// The keys and digests of the rows that the query would not return if it started at the usual watermark.
     pub old: (Vec<Uuid>, Vec<i64>),
+    /// A number for each row, which the rows of one piece share. It is empty unless a column divides them into pieces.
+    pub pieces: Vec<i32>,
     pub(super) batches: Vec<Batch>,
     pub(super) layout: Layout,
 }
@@ -81,6 +84,13 @@ impl RowOffer {
         self.batches
             .iter()
             .flat_map(|batch| (0..batch.cells.len()).step_by(self.layout.columns).map(move |at| (batch, at)))
+    }
+
+    /// The keys of all rows that are in one piece with any of these.
+    pub fn in_pieces_of(&self, keys: &HashSet<Uuid>) -> HashSet<Uuid> {
+        let rows = || self.keys.iter().zip(&self.pieces);
+        let pieces: HashSet<_> = rows().filter(|(key, _)| keys.contains(key)).map(|(_, piece)| piece).collect();
+        rows().filter(|(_, piece)| pieces.contains(piece)).map(|(key, _)| *key).collect()
     }
 
     /// The values of each row's key.

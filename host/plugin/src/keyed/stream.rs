@@ -12,6 +12,7 @@ use waybill_spool::{Spool, SpoolError};
 
 use super::duplicates::SeenKeys;
 use super::offer::{FilteredQuery, Layout, RowOffer};
+use super::piece_ends::PieceColumn;
 use super::progress::{QueryProgress, QueryStage};
 use crate::destination::batched_rows::{Batches, Shape};
 use crate::sandbox::call_error::CallError;
@@ -19,6 +20,8 @@ use crate::sandbox::call_error::CallError;
 /// A chunk ends at this number of rows or of bytes. Each costs one statement.
 const CHUNK_ROWS: usize = 32_768;
 const CHUNK_BYTES: usize = 4 << 20;
+/// A chunk grows to the end of its last piece, but not beyond this size.
+const LARGEST_CHUNK_BYTES: usize = 64 << 20;
 /// The rows that were taken are passed on in batches of about this size.
 const BATCH_BYTES: usize = 96 << 10;
 /// The ledger stores positions in 31 bits.
@@ -68,6 +71,7 @@ impl Filtering {
         rows: Box<dyn Rows>,
         has_own_start: bool,
         usual: Option<Vec<u64>>,
+        piece_column: Option<&str>,
         spool: Spool,
     ) -> Result<Box<dyn Rows>, SourceError> {
         if !self.progress().open() {
@@ -88,8 +92,17 @@ impl Filtering {
         self.layout.get_or_init(|| layout);
         let shape = Shape::of(rows.as_ref());
         let (sender, chunks) = mpsc::channel(1);
-        let mut reader =
-            Reader { filtering: Arc::clone(self), rows, digester, usual, seen: SeenKeys::new(spool), read: 0 };
+        let piece_column = piece_column.and_then(|name| PieceColumn::find(name, rows.columns()));
+        let mut reader = Reader {
+            filtering: Arc::clone(self),
+            rows,
+            digester,
+            usual,
+            piece_column,
+            rest: None,
+            seen: SeenKeys::new(spool),
+            read: 0,
+        };
         let task = tokio::spawn(async move {
             let end = match reader.run(&sender).await {
                 Ok(()) => reader.check_keys().await.map(|()| Vec::new()),
@@ -147,6 +160,9 @@ struct Reader {
     rows: Box<dyn Rows>,
     digester: RowDigester,
     usual: Option<Vec<u64>>,
+    piece_column: Option<PieceColumn>,
+    /// Rows that were read to find the end of a piece, and that begin the next chunk.
+    rest: Option<Batch>,
     seen: SeenKeys,
     read: u32,
 }
@@ -168,8 +184,20 @@ impl Reader {
 
     async fn gather(&mut self) -> Result<RowOffer, SourceError> {
         let (mut batches, mut offer, mut bytes) = (Vec::new(), RowOffer { first: self.read, ..RowOffer::default() }, 0);
-        while offer.keys.len() < CHUNK_ROWS && bytes < CHUNK_BYTES {
-            let batch = self.rows.next_batch().await?;
+        loop {
+            let is_full = offer.keys.len() >= CHUNK_ROWS || bytes >= CHUNK_BYTES;
+            if is_full && (self.piece_column.is_none() || self.rest.is_some() || bytes >= LARGEST_CHUNK_BYTES) {
+                break;
+            }
+            let mut batch = match self.rest.take() {
+                Some(rest) => rest,
+                None => self.rows.next_batch().await?,
+            };
+            if let Some((column, last)) = self.piece_column.zip(batches.last()).filter(|_| is_full)
+                && let Some((own, rest)) = column.split(last, &batch)
+            {
+                (batch, self.rest) = (own, Some(rest));
+            }
             if batch.cells.is_empty() {
                 break;
             }
@@ -187,6 +215,7 @@ impl Reader {
             let rows = offer.keys.iter().copied().zip(offer.digests.iter().copied());
             offer.old = rows.filter(|(key, _)| usual.binary_search(&key.as_u64_pair().0).is_err()).unzip();
         }
+        offer.pieces = self.piece_column.map(|column| column.numbers(&batches)).unwrap_or_default();
         self.seen.add(offer.first, &offer.keys).await.map_err(|error| self.filtering.spool_failed(&error))?;
         Ok(RowOffer { batches, layout: self.filtering.layout.get().cloned().unwrap_or_default(), ..offer })
     }

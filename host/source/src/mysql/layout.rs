@@ -15,7 +15,7 @@ const SET_TO_NOW: &str = "(`Default` LIKE 'CURRENT_TIMESTAMP%' OR `Default` LIKE
 pub(super) async fn read(connection: &mut Connection, sql: &str) -> Result<Layout, WireError> {
     let statement = connection.prepare(sql).await?;
     let table = only_table(statement.columns.iter().filter_map(|column| column.table.as_ref()));
-    let (mut table_key, mut unique, mut set_to_now) = (Vec::new(), Vec::new(), Vec::new());
+    let [mut table_key, mut unique, mut set_to_now, mut set_on_update] = Default::default();
     if let Some((database, table)) = table {
         let (database, table) = (Dialect::Mysql.quote(database), Dialect::Mysql.quote(table));
         let keys = format!("SHOW KEYS FROM {database}.{table} WHERE Key_name = 'PRIMARY'");
@@ -23,6 +23,9 @@ pub(super) async fn read(connection: &mut Connection, sql: &str) -> Result<Layou
         // A column is marked in this way only if it is unique by itself.
         unique = names(connection, &format!("SHOW COLUMNS FROM {database}.{table} WHERE `Key` = 'UNI'"), 0).await?;
         set_to_now = names(connection, &format!("SHOW COLUMNS FROM {database}.{table} WHERE {SET_TO_NOW}"), 0).await?;
+        set_on_update =
+            names(connection, &format!("SHOW COLUMNS FROM {database}.{table} WHERE Extra LIKE '%on update%'"), 0)
+                .await?;
     }
     let column = |column: &ColumnDefinition| LayoutColumn {
         name: column.name.clone(),
@@ -33,7 +36,7 @@ pub(super) async fn read(connection: &mut Connection, sql: &str) -> Result<Layou
             Ok(_) | Err(_) => ColumnKind::Other,
         },
     };
-    Ok(Layout { columns: statement.columns.iter().map(column).collect(), table_key, unique, set_to_now })
+    Ok(Layout { columns: statement.columns.iter().map(column).collect(), table_key, unique, set_to_now, set_on_update })
 }
 
 /// Returns one column of what a statement shows about a table.

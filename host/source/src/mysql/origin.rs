@@ -13,6 +13,11 @@ const SYNTAX_ERROR: u16 = 1064;
 const SAMPLES: usize = 40;
 const BETWEEN_SAMPLES: std::time::Duration = std::time::Duration::from_millis(25);
 
+/// Any user can read these. A server lists only those that it has.
+const VARIABLES: &str = "SHOW VARIABLES WHERE Variable_name IN ('read_only', 'innodb_read_only', 'wsrep_on', \
+    'wsrep_sync_wait', 'group_replication_group_name', 'group_replication_single_primary_mode', \
+    'group_replication_consistency')";
+
 /// These servers share no identifier with their replicas, so a database is known by its `place`.
 pub(super) async fn read(connection: &mut Connection, place: &str) -> Result<Origin, WireError> {
     let (status, right, has_replicated) = if connection.is_mariadb {
@@ -33,14 +38,23 @@ pub(super) async fn read(connection: &mut Connection, place: &str) -> Result<Ori
                 .to_owned(),
         );
     }
+    let variables = Variables(connection.query(VARIABLES).await?.0);
+    origin.doubts.extend(variables.doubt_about_cluster());
     match channels(connection, status).await {
         Ok(all) => {
+            if all.is_empty() && variables.is_read_only() && variables.cluster().is_none() {
+                origin.doubts.push(
+                    "Its server is read-only and shows no replication channel, so it may be a copy that lags, and rows \
+                     may be missed. Read from the primary."
+                        .to_owned(),
+                );
+            }
             origin.replayed_until = all.iter().filter_map(|channel| channel.replayed_until(origin.now)).min();
             // MariaDB reports no lag whenever it has applied what it has received, however much is still on its way.
             if connection.is_mariadb && !all.is_empty() {
                 origin.doubts.push(
                     "It reads a MariaDB replica, which cannot tell whether it has received everything, so rows may be \
-                     missed. Read from the primary, or use :delivered_until with a balance."
+                     missed. Read from the primary, or give the query a row_key and no lower bound."
                         .to_owned(),
                 );
             }
@@ -50,7 +64,9 @@ pub(super) async fn read(connection: &mut Connection, place: &str) -> Result<Ori
                 channel.removal(connection.is_mariadb)
             ));
         }
-        Err(WireError::Server { .. }) => origin.doubts.extend((may_be_replica == "1").then(|| {
+        Err(WireError::Server { .. }) => origin
+            .doubts
+            .extend((may_be_replica == "1" && variables.cluster().is_none()).then(|| {
             format!(
                 "Its database user cannot see whether the server is a replica that lags, so rows may be missed. Run \
                  `GRANT {right} ON *.*` for that user."
@@ -77,6 +93,50 @@ async fn channels(connection: &mut Connection, status: &str) -> Result<Vec<Chann
         tokio::time::sleep(BETWEEN_SAMPLES).await;
     }
     Ok(all)
+}
+
+/// The names and values of [`VARIABLES`].
+struct Variables(Vec<Vec<String>>);
+
+/// The members of a cluster apply each other's changes with a delay, which no replication channel shows.
+struct Cluster {
+    name: &'static str,
+    /// This member has every change that was committed before a query began.
+    is_current: bool,
+    remedy: &'static str,
+}
+
+impl Variables {
+    fn get(&self, name: &str) -> &str {
+        let found = self.0.iter().find(|row| row.first().is_some_and(|one| one == name));
+        found.and_then(|row| row.get(1)).map_or("", String::as_str)
+    }
+
+    fn is_read_only(&self) -> bool {
+        ["read_only", "innodb_read_only"].iter().any(|name| !matches!(self.get(name), "" | "OFF"))
+    }
+
+    fn cluster(&self) -> Option<Cluster> {
+        if self.get("wsrep_on") == "ON" {
+            let is_current = self.get("wsrep_sync_wait").parse::<u8>().is_ok_and(|waits| waits & 1 == 1);
+            return Some(Cluster {
+                name: "a Galera cluster",
+                is_current,
+                remedy: "Set wsrep_sync_wait = 1 on that server.",
+            });
+        }
+        let is_only_primary = self.get("group_replication_single_primary_mode") == "ON" && !self.is_read_only();
+        (!self.get("group_replication_group_name").is_empty()).then(|| Cluster {
+            name: "a replication group",
+            is_current: is_only_primary || matches!(self.get("group_replication_consistency"), "BEFORE" | "BEFORE_AND_AFTER"),
+            remedy: "Read from the group's single primary, or set group_replication_consistency = 'BEFORE' on that server.",
+        })
+    }
+
+    fn doubt_about_cluster(&self) -> Option<String> {
+        let Cluster { name, remedy, .. } = self.cluster().filter(|cluster| !cluster.is_current)?;
+        Some(format!("It reads a member of {name}, which may lag behind the others, so rows may be missed. {remedy}"))
+    }
 }
 
 /// One row of the replica's status, under the names that MySQL uses today.
@@ -119,6 +179,26 @@ impl Channel {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_of_a_cluster_is_in_doubt_unless_it_is_known_to_be_current() {
+        let group = "group_replication_group_name=g group_replication_single_primary_mode";
+        for (settings, is_in_doubt) in [
+            ("wsrep_on=OFF wsrep_sync_wait=0 read_only=OFF".to_owned(), false),
+            ("wsrep_on=ON wsrep_sync_wait=0".to_owned(), true),
+            ("wsrep_on=ON wsrep_sync_wait=2".to_owned(), true),
+            ("wsrep_on=ON wsrep_sync_wait=7".to_owned(), false),
+            ("group_replication_group_name= group_replication_single_primary_mode=OFF".to_owned(), false),
+            (format!("{group}=ON read_only=OFF"), false),
+            (format!("{group}=ON read_only=ON group_replication_consistency=BEFORE_ON_PRIMARY_FAILOVER"), true),
+            (format!("{group}=OFF read_only=OFF group_replication_consistency=EVENTUAL"), true),
+            (format!("{group}=ON read_only=ON group_replication_consistency=BEFORE"), false),
+        ] {
+            let variables =
+                Variables(settings.split(' ').map(|one| one.split('=').map(str::to_owned).collect()).collect());
+            assert_eq!(variables.doubt_about_cluster().is_some(), is_in_doubt, "{settings}");
+        }
+    }
 
     #[test]
     fn only_a_connected_replica_that_has_applied_everything_is_current() {

@@ -51,6 +51,7 @@ pub(super) async fn read(client: &Client, bound: &BoundQuery) -> Result<Layout, 
         columns,
         unique: unique.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?,
         set_to_now: set_to_now.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?,
+        set_on_update: Vec::new(),
         table_key: stored.into_iter().filter_map(|(_, name, is_key)| is_key.then_some(name)).collect(),
     })
 }

@@ -38,8 +38,7 @@ pub(super) async fn describe(
     transaction: &Transaction,
     bound: &BoundQuery,
 ) -> Result<(Vec<Column>, Origin), SourceError> {
-    let (statement, mut origin) = prepare(query, transaction, bound).await?;
-    origin.row_security = row_security(transaction.client()).await.map_err(|error| broken_off(query, 0, &error))?;
+    let (statement, origin) = prepare(query, transaction, bound).await?;
     // Rights on tables are tested only when a plan is started. Other errors may come from the missing parameters.
     let nothing: Vec<_> = bound.values.iter().map(|_| (&None::<&str> as _, Type::TEXT)).collect();
     match transaction.client().query_typed(&format!("EXPLAIN {}", bound.sql), &nothing).await {
@@ -65,6 +64,7 @@ async fn prepare(
     origin
         .doubts
         .extend(warning_about_zone(transaction.client(), bound).await.map_err(|error| broken_off(query, 0, &error))?);
+    origin.row_security = row_security(transaction.client()).await.map_err(|error| broken_off(query, 0, &error))?;
     Ok((statement, origin))
 }
 

@@ -67,7 +67,7 @@ enum Rows {
     AllOwed,
     /// Write the rows off, so that they are not sent.
     WrittenOff,
-    /// Put each row on hold until its values change.
+    /// Put each row on hold until its values change or, with several queries, until you decide.
     Held,
 }
 

@@ -49,6 +49,8 @@ pub struct BalancedChunk {
     pub changed_amounts: BTreeMap<usize, (String, String)>,
     /// The rows that were created after a row with the same key had been sent or skipped.
     pub reused_places: BTreeSet<usize>,
+    /// The withdrawn rows that need no decision. If rows are related, these await [`send_rows_that_came_back`].
+    pub come_back: Option<Vec<Uuid>>,
 }
 
 /// Rows of the source, as parallel lists.
@@ -61,6 +63,8 @@ pub struct ComparedRows<'a> {
     pub currencies: &'a [&'a str],
     /// Empty if the query names no column for a creation time.
     pub creation_times: &'a [&'a str],
+    /// A row may belong to others, as in a set or a piece.
+    pub are_related: bool,
 }
 
 /// The scopes of the jobs that have delivered within this time, and that of the last one. The newest come first.
@@ -148,29 +152,70 @@ pub async fn compare(
 ) -> Result<BalancedChunk, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::balance_rows
-           SELECT to_jsonb(balance_rows($1, $2, $3, $4, $5::text[]::numeric[], $6, $7)) AS "answer!: Json<BalancedChunk>""#,
+           SELECT to_jsonb(balance_rows($1, $2, $3, $4, $5::text[]::numeric[], $6, $7, $8)) AS "answer!: Json<BalancedChunk>""#,
         batch,
         is_ordinary,
         rows.keys,
         rows.digests,
         rows.amounts as _,
         rows.currencies as _,
-        rows.creation_times as _
+        rows.creation_times as _,
+        rows.are_related
     );
     Ok(run!(pool, "balance_rows", query.fetch_one)?.0)
 }
 
-/// Checks rows that a build has read beyond its usual lookback. Returns the unsent ones that it must not take, and
-/// records them as a balance would.
-pub async fn report_old_rows(pool: &Pool, batch: i64, keys: &[Uuid], digests: &[i64]) -> Result<Vec<Uuid>, StoreError> {
-    let query = sqlx::query_scalar!(
+/// How the rows that a build has read beyond its usual lookback depend on each other.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum OldRows {
+    Independent,
+    /// Any of them may belong to any other, so withdrawn rows await [`send_rows_that_came_back`].
+    OfSet,
+    /// They are in pieces that would be incomplete, so all of them need a decision.
+    OfIncompletePieces,
+}
+
+#[derive(Default)]
+pub struct ReportedRows {
+    /// The build must not take these.
+    pub unsent: Vec<Uuid>,
+    /// Those of them that were withdrawn and need no decision.
+    pub come_back: Vec<Uuid>,
+}
+
+/// Checks rows that a build has read beyond its usual lookback, and records the unsent ones as a balance would.
+pub async fn report_old_rows(
+    pool: &Pool,
+    batch: i64,
+    (keys, digests): &(Vec<Uuid>, Vec<i64>),
+    rows: OldRows,
+) -> Result<ReportedRows, StoreError> {
+    let query = sqlx::query_as!(
+        ReportedRows,
         r#"-- store::report_old_rows
-           SELECT report_old_rows($1, $2, $3) AS "keys!""#,
+           SELECT unsent AS "unsent!", coalesce(come_back, '{}') AS "come_back!" FROM report_old_rows($1, $2, $3, $4, $5)"#,
         batch,
         keys,
-        digests
+        digests,
+        rows != OldRows::Independent,
+        rows == OldRows::OfIncompletePieces
     );
     run!(pool, "report_old_rows", query.fetch_one)
+}
+
+/// Makes withdrawn rows of one destination due. With `since_batch`, they wait for a decision instead if that batch or a
+/// later one has found missed rows.
+pub async fn send_rows_that_came_back(pool: &Pool, keys: &[Uuid], since_batch: Option<i64>) -> Result<(), StoreError> {
+    if keys.is_empty() {
+        return Ok(());
+    }
+    let query = sqlx::query!(
+        "-- store::send_rows_that_came_back
+         SELECT FROM send_rows_that_came_back($1, $2)",
+        keys,
+        since_batch
+    );
+    run!(pool, "send_rows_that_came_back", query.execute).map(drop)
 }
 
 /// Stores the key values of owed and refused rows, so that people can list them. `names` has them by key digest.

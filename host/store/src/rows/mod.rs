@@ -18,6 +18,7 @@ pub mod search;
 mod take;
 
 pub use take::{
-    AskedQuery, Beginning, BegunQuery, NewBatches, Opening, Taker, abandon_skip, begin, finish, note_amounts,
-    note_bad_rows, note_dropped_rows, note_file, note_latest_creation, note_rereads, note_sources, open, take,
+    AskedQuery, Beginning, BegunQuery, LowerBound, NewBatches, Opening, Taker, abandon_skip, begin, finish,
+    note_amounts, note_bad_rows, note_dropped_rows, note_file, note_latest_creation, note_rereads, note_sources, open,
+    take,
 };

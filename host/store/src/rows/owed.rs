@@ -87,6 +87,9 @@ pub struct BalanceFigures {
     pub horizon: Option<Timestamp>,
     /// Empty if the query was not run.
     pub shares: Vec<BalanceShare>,
+    /// How many rows have other values than when they were sent, and are not sent again.
+    #[serde(default)]
+    pub changed_rows: u64,
     /// Sentences about changed rows, and about what was not checked.
     pub notes: Vec<String>,
 }

@@ -35,6 +35,15 @@ pub enum Taker {
     },
 }
 
+/// What keeps a query from reading old rows.
+#[derive(Debug, Clone, Copy, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum LowerBound {
+    Watermark,
+    Period,
+    None,
+}
+
 /// How a query is going to be run.
 #[derive(Debug, Clone, Serialize)]
 pub struct AskedQuery {
@@ -43,6 +52,7 @@ pub struct AskedQuery {
     /// The query returns everything that has become due since `:delivered_until`, up to `period_end` or else up to now.
     /// Only such a run can advance the watermark.
     pub covers: bool,
+    pub lower_bound: LowerBound,
     #[serde(with = "time::serde::rfc3339::option")]
     pub period_end: Option<OffsetDateTime>,
     /// The value that the job itself gives to `:delivered_until`.
@@ -118,8 +128,8 @@ pub async fn begin(pool: &Pool, new: &NewBatches<'_>) -> Result<Beginning, Store
 }
 
 /// Offers rows to a batch, and returns the positions of those that it has taken. `first` is the number of rows that
-/// were offered before, and the rows in `too_old` are left out. `None` means that the batch accepts no more rows. The
-/// call is not idempotent.
+/// were offered before, and the rows in `too_old` are left out. Rows with the same number in `pieces` wait together.
+/// `None` means that the batch accepts no more rows. The call is not idempotent.
 pub async fn take(
     pool: &Pool,
     batch: i64,
@@ -127,15 +137,17 @@ pub async fn take(
     keys: &[Uuid],
     digests: &[i64],
     too_old: &[Uuid],
+    pieces: &[i32],
 ) -> Result<Option<Vec<u32>>, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::take_rows
-         SELECT take_rows($1, $2, $3, $4, $5)",
+         SELECT take_rows($1, $2, $3, $4, $5, $6)",
         batch,
         first.cast_signed(),
         keys,
         digests,
-        too_old
+        too_old,
+        pieces
     );
     let taken = run!(pool, "take_rows", query.fetch_one)?;
     Ok(taken.map(|positions| positions.into_iter().map(i32::cast_unsigned).collect()))

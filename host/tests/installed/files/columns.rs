@@ -5,15 +5,17 @@ use waybill_tests::{Database, Installation};
 const ADD: &str = "mkdir -p out; waybill partner add acme --to out --all-rows";
 
 #[tokio::test]
-async fn a_build_fails_if_it_selects_a_column_by_an_ambiguous_name() -> anyhow::Result<()> {
+async fn a_build_fails_if_it_picks_a_name_that_two_columns_with_different_values_have() -> anyhow::Result<()> {
     let database = Database::fresh().await?;
     let shop = Installation::on(&database)?;
-    shop.ok(&format!("{ADD} --from-env DB --sql \"SELECT 1 AS id, 'Ann' AS name, 'Chairs' AS title\""));
+    shop.ok(&format!("{ADD} --from-env DB --sql \"SELECT 1 AS id, 'Ann' AS name, 'Chairs' AS title, 1 AS joined\""));
     shop.serve(&["acme"]).await?.stop();
-    shop.ok("sed -i 's/AS title/AS name/' partners/acme/destinations.toml");
+    shop.ok("sed -i 's/AS title/AS name/; s/AS joined/AS id/' partners/acme/destinations.toml");
     let manifest = shop.read("partners/acme/partner.toml")?;
     for (builder, options, code, said) in [
         ("csv", "", 0, "1,Ann,Chairs"),
+        ("csv", "columns = 'id=Number'", 0, "Number"),
+        ("json-lines", "columns = 'id'", 0, r#"{"id":1}"#),
         ("csv", "columns = 'id, name'", 4, "several columns"),
         ("template", "format = 'text'\ntemplate = '{% for row in rows %}<{{ row.id }}>{% endfor %}'", 0, "<1>"),
         (
@@ -56,7 +58,7 @@ async fn adding_a_partner_without_a_terminal_builds_its_first_file() -> anyhow::
 }
 
 #[tokio::test]
-async fn partner_check_and_balance_point_out_row_level_security() -> anyhow::Result<()> {
+async fn partner_check_the_balance_and_the_doctor_point_out_row_level_security() -> anyhow::Result<()> {
     let database = Database::fresh().await?;
     let shop = Installation::on(&database)?;
     shop.ok("psql $DB -c 'CREATE TABLE orders (id int PRIMARY KEY); GRANT SELECT ON orders TO waybill_reader'");
@@ -68,6 +70,8 @@ async fn partner_check_and_balance_point_out_row_level_security() -> anyhow::Res
     for command in ["check", "balance"] {
         shop.run(&format!("waybill partner {command} acme")).says(0, &["Row-level security on orders"]);
     }
+    let doctor = shop.run("waybill partner run acme --wait; waybill doctor");
+    assert!(doctor.said.contains("Row-level security on orders"), "{}", doctor.said);
     shop.run("waybill status").omits(&["Not balanced", "Row-level"]);
     Ok(())
 }

@@ -87,7 +87,11 @@ async fn each_row_from_mysql_is_sent_once_and_none_is_sent_after_a_warning() -> 
     server.sql(&format!("{table}; {view}; INSERT INTO `order` VALUES (1, NOW()), (2, NULL)")).await?;
     let add = |more: &str| acme.run(&format!("mkdir -p out; waybill partner add --to out {more}"));
     add("viewed --from-file url --table some_orders").says(2, &["primary key", "--row-key"]);
-    add("shop --from-file url --table order").says(0, &["once, by key", ":delivered_until"]);
+    add("shop --from-file url --table order").says(0, &["once, by key", ":delivered_until"]).omits(&["`created`"]);
+    server.sql("CREATE TABLE notes (id int PRIMARY KEY, created_at timestamp NULL ON UPDATE NOW()); CREATE TABLE bills (id int PRIMARY KEY, created_at timestamp NULL)").await?;
+    add("notes --from-file url --table notes").says(0, &[":delivered_until"]).omits(&["`created`"]);
+    add("bills --from-file url --table bills").says(0, &["`created` names the column created_at"]);
+    acme.ok("cat partners/notes/destinations.toml partners/shop/destinations.toml").omits(&["created ="]);
     host.logs("the bundle is served bundle=\"shop\"").await?;
     acme.run("waybill partner run shop --wait; cat out/shop-*").says(0, &["\n1,", "\n2,"]);
     add(&format!("zoneless --from {} --table order", server.url()))

@@ -146,20 +146,24 @@ async fn a_watermark_is_proposed_only_where_it_loses_no_row() -> anyhow::Result<
             "--send once --sql 'SELECT id AS n, created_at AS t FROM orders;'",
             &["once, by n", "WHERE \"created_at\" >="],
         ),
-        ("--send once --sql 'SELECT id, paid_at AS created_at FROM orders'", &[READS_ALL, "creation time"]),
-        (&format!("--row-key id --sql '{period}'"), &["Warning", "paid_at >= (:delivered_until", period]),
-        (&format!("--row-key id --sql '{period} GROUP BY id'"), &["Warning", "leave the period out"]),
+        ("--send once --sql 'SELECT id, paid_at AS created_at FROM orders'", &[READS_ALL]),
+        (&format!("--row-key id --sql '{period}'"), &["Warning", "Leave that bound out", period]),
+        ("--row-key id --sql 'SELECT id FROM orders WHERE paid_at >= :delivered_until::timestamptz'", &["3650d"]),
     ];
+    let added = |options: &str| {
+        installation.run(&format!("{add} {options}; cat partners/acme/destinations.toml; rm -r partners"))
+    };
     for (options, says) in cases {
-        installation
-            .run(&format!("{add} {options}; cat partners/acme/destinations.toml; rm -r partners"))
-            .says(0, says);
+        added(options).says(0, says);
     }
-    let paid = "SELECT * FROM orders WHERE paid_at IS NOT NULL";
-    typed(&installation, add, &[paid, "new", "", "none", "query", period, "yes", "new", "", "yes", ""])
-        .says(0, &["[id]", READS_ALL, "Use this query?"])
+    added("--row-key id --sql 'SELECT id FROM orders WHERE paid_at < :period_end::timestamptz'")
+        .says(0, &["Added"])
+        .omits(&["Warning"]);
+    added(&format!("--row-key id --sql '{period}'")).omits(&["balance ="]);
+    added("--table sales").says(0, &["reused key would go unnoticed"]).omits(&["created ="]);
+    typed(&installation, add, &["SELECT * FROM orders WHERE paid_at IS NOT NULL", "new", "", "none", ""])
+        .says(0, &["[id]", READS_ALL, "`created` names the column created_at"])
         .omits(&["cannot be built"]);
-    installation.run("cat partners/acme/destinations.toml").says(0, &[":delivered_until"]).omits(&[":period_start"]);
     Ok(())
 }
 

@@ -146,6 +146,7 @@ fn a_wrong_count_and_a_write_that_grows_too_large_are_found() -> anyhow::Result<
         ("", "miscount = '2'", "got 2 rows and reported 4"),
         ("", "miscount = '-9999'", "got 2 rows and reported 0"),
         ("[builder]\nmerges_rows = true\n", "miscount = '-1'", ""),
+        ("[builder]\nmerges_rows = true\n", "miscount = '-9999'", "got 2 rows and reported 0"),
     ] {
         let (_, _, said) = plain(&misbehaving(manifest, "", &format!("behaviour = 'write-once'\n{setting}"))?, &[])?;
         assert!(said.contains(told) && said.is_empty() == told.is_empty(), "{setting}: {said}");

@@ -19,7 +19,9 @@ mod sets;
 mod single_rows;
 mod sources;
 mod status;
+mod together;
 mod told;
+mod watermarks;
 mod write_offs;
 
 use waybill_tests::{Process, SftpPartner};

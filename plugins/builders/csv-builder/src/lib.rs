@@ -10,7 +10,7 @@
 mod options;
 mod table;
 
-use waybill_guest::table::{Format as _, RowNumbers, pick};
+use waybill_guest::table::{Format as _, RowNumbers};
 use waybill_guest::{Builder, Built, Declaration, Failure, Job, Output};
 
 use crate::options::Options;
@@ -35,7 +35,7 @@ impl Builder for CsvBuilder {
         let options = Options::read(job)?;
         output.reference_of(job)?;
         let mut source = options.query.open()?;
-        let columns = pick(&options.columns, source.columns(), &options.query.name)?;
+        let columns = source.pick(&options.columns, &options.query.name)?;
         let (mut csv, width) = (Csv::new(&options, columns), source.columns().len());
         let (mut bytes, mut rows) = (Vec::new(), 0);
         // Partners count a row with a line break as one line or as several, so the lines after it are not certain.

@@ -10,7 +10,7 @@ mod layout;
 mod options;
 mod record;
 
-use waybill_guest::table::{Compression, RowNumbers, pick, write};
+use waybill_guest::table::{Compression, RowNumbers, write};
 use waybill_guest::{Builder, Built, Declaration, Failure, Job, Output};
 
 use crate::options::Options;
@@ -34,8 +34,8 @@ impl Builder for FixedWidthBuilder {
     fn build(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
         let options = Options::read(job)?;
         output.reference_of(job)?;
-        let rows = options.query.open()?;
-        let columns = pick(&options.columns, rows.columns(), &options.query.name)?;
+        let mut rows = options.query.open()?;
+        let columns = rows.pick(&options.columns, &options.query.name)?;
         let rows = write(Records::new(&options, columns)?, rows, Compression::None, output)?;
         RowNumbers::read(job)?.report(output, &options.query.name, !options.header.is_empty(), rows)?;
         Ok(Built { rows })

@@ -9,7 +9,7 @@
 mod object;
 mod options;
 
-use waybill_guest::table::{Compression, RowNumbers, named_once, pick, write};
+use waybill_guest::table::{Compression, RowNumbers, named_once, write};
 use waybill_guest::{Builder, Built, Declaration, Failure, Job, Output};
 
 use crate::object::Objects;
@@ -30,8 +30,8 @@ impl Builder for JsonLinesBuilder {
     fn build(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
         let options = Options::read(job)?;
         output.reference_of(job)?;
-        let rows = options.query.open()?;
-        let columns = pick(&options.columns, rows.columns(), &options.query.name)?;
+        let mut rows = options.query.open()?;
+        let columns = rows.pick(&options.columns, &options.query.name)?;
         named_once(&columns)?;
         let rows = write(Objects::new(&options, columns)?, rows, Compression::None, output)?;
         RowNumbers::read(job)?.report(output, &options.query.name, false, rows)?;

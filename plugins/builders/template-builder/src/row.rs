@@ -11,19 +11,19 @@ use waybill_guest::Column;
 thread_local! {
     /// True once the template has asked a row for a column that it does not have.
     pub static HAS_MISSED_A_COLUMN: Cell<bool> = const { Cell::new(false) };
-    /// A name that the template has asked for, and that several columns have. It fails the build even if the template has a default.
+    /// A name that the template has asked for, and that several columns with different values have. It fails the build even if the template has a default.
     pub static AMBIGUOUS_COLUMN: Cell<Option<String>> = const { Cell::new(None) };
 }
 
-/// The place of each name in a row. A name that several columns have has none.
+/// The places of each name in a row. A join can return several columns with one name.
 #[derive(Debug, Clone)]
-pub struct Places(Arc<[(String, Option<usize>)]>);
+pub struct Places(Arc<[(String, Vec<usize>)]>);
 
 impl Places {
     pub fn of(columns: &[Column]) -> Self {
-        let mut sorted = BTreeMap::new();
+        let mut sorted = BTreeMap::<_, Vec<_>>::new();
         for (place, column) in columns.iter().enumerate() {
-            sorted.entry(column.name.clone()).and_modify(|place| *place = None).or_insert(Some(place));
+            sorted.entry(column.name.clone()).or_default().push(place);
         }
         Self(sorted.into_iter().collect())
     }
@@ -62,10 +62,12 @@ impl Object for Row {
     fn get_value_by_str(self: &Arc<Self>, key: &str) -> Option<Value> {
         // Length and first letter rule out most names, without the call that a whole comparison takes.
         let is_alike = |name: &str| name.len() == key.len() && name.bytes().next() == key.bytes().next();
-        let place = self.places.0.iter().find(|(name, _)| is_alike(name) && name == key).map(|(_, place)| place);
+        let place = self.places.0.iter().find(|(name, _)| is_alike(name) && name == key).map(|(_, all)| all.as_slice());
         match place {
-            Some(Some(place)) => return self.values.get(*place).cloned(),
-            Some(None) => AMBIGUOUS_COLUMN.set(Some(key.to_owned())),
+            Some([first, others @ ..]) if others.iter().all(|at| self.values.get(*at) == self.values.get(*first)) => {
+                return self.values.get(*first).cloned();
+            }
+            Some(_) => AMBIGUOUS_COLUMN.set(Some(key.to_owned())),
             None => HAS_MISSED_A_COLUMN.set(true),
         }
         None

@@ -14,7 +14,7 @@ mod sheet;
 mod styles;
 mod workbook;
 
-use waybill_guest::table::{RowNumbers, pick};
+use waybill_guest::table::RowNumbers;
 use waybill_guest::{Builder, Built, Declaration, Failure, Job, Output};
 
 use crate::options::Options;
@@ -40,7 +40,7 @@ impl Builder for XlsxBuilder {
         let options = Options::read(job)?;
         output.reference_of(job)?;
         let mut source = options.query.open()?;
-        let sheet = Sheet::new(&options, pick(&options.columns, source.columns(), &options.query.name)?)?;
+        let sheet = Sheet::new(&options, source.pick(&options.columns, &options.query.name)?)?;
         let mut workbook = Workbook::begin(&options.sheet, &mut *output)?;
         let (mut xml, mut rows, width) = (String::new(), 0, source.columns().len());
         sheet.begin(&mut xml)?;

@@ -11,7 +11,7 @@ mod document;
 mod escape;
 mod options;
 
-use waybill_guest::table::{Compression, RowNumbers, named_once, pick, write};
+use waybill_guest::table::{Compression, RowNumbers, named_once, write};
 use waybill_guest::{Builder, Built, Declaration, Failure, Job, Output};
 
 use crate::document::Document;
@@ -32,8 +32,8 @@ impl Builder for XmlBuilder {
     fn build(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
         let options = Options::read(job)?;
         output.reference_of(job)?;
-        let rows = options.query.open()?;
-        let columns = pick(&options.columns, rows.columns(), &options.query.name)?;
+        let mut rows = options.query.open()?;
+        let columns = rows.pick(&options.columns, &options.query.name)?;
         if options.attributes {
             // Elements may repeat, attributes may not.
             named_once(&columns)?;

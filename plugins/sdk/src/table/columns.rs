@@ -1,6 +1,6 @@
 //! Which columns go into the file, in which order, under which headers.
 
-use crate::{Column, Failure, Row, Value};
+use crate::{Column, Failure, Row, Rows, Value};
 
 /// One entry of a setting such as `columns`: `column=Header text`, or `column` alone.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,6 +76,23 @@ fn entries(setting: &str, text: &str) -> Result<Vec<String>, Failure> {
 
 /// Finds the wanted columns in the query's result. None wanted: all, under their own names.
 pub fn pick(wanted: &[Wanted], present: &[Column], query: &str) -> Result<Vec<Picked>, Failure> {
+    pick_with(wanted, present, query, |name| Ok(crate::rows::find_column(present, name)?.map(|(index, _)| index)))
+}
+
+impl Rows {
+    /// Like [`pick`], but several columns may have a wanted name, as in a join, as long as their values are equal.
+    pub fn pick(&mut self, wanted: &[Wanted], query: &str) -> Result<Vec<Picked>, Failure> {
+        let present = self.columns().to_vec();
+        pick_with(wanted, &present, query, |name| Ok(self.place_of(name)))
+    }
+}
+
+fn pick_with(
+    wanted: &[Wanted],
+    present: &[Column],
+    query: &str,
+    mut place_of: impl FnMut(&str) -> Result<Option<usize>, Failure>,
+) -> Result<Vec<Picked>, Failure> {
     let picked = |index: usize, found: &Column, header: &str| Picked {
         index,
         column: found.name.clone(),
@@ -88,7 +105,7 @@ pub fn pick(wanted: &[Wanted], present: &[Column], query: &str) -> Result<Vec<Pi
     wanted
         .iter()
         .map(|Wanted { column, header }| {
-            let (index, found) = crate::rows::find_column(present, column)?.ok_or_else(|| {
+            let (index, found) = place_of(column)?.and_then(|index| Some((index, present.get(index)?))).ok_or_else(|| {
                 let names: Vec<&str> = present.iter().map(|found| found.name.as_str()).collect();
                 Failure::Invalid(format!(
                     "the setting \"columns\" names {column:?}, which the query {query:?} does not return; it returns: {}",

@@ -245,6 +245,13 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
             return Some(Step::elsewhere("These rows are now in a later file. Review and approve that file."));
         }
         FileState::Rejected if record.was_not_approved() && has(WhyOwed::Held) => {}
+        FileState::RowsToFollow if !record.holds_up() && record.conditions.keyed.are_in_pieces() => {
+            return Some(Step::new(
+                Action::RunNow { tenant: job.tenant, destination: job.destination },
+                "Wait for the next file, or send one now. A row waits while another row of its piece needs a decision. \
+                 Do not send its rows another way: they would arrive twice.",
+            ));
+        }
         FileState::RowsToFollow if !record.holds_up() => {
             return Some(Step::new(
                 Action::RunNow { tenant: job.tenant, destination: job.destination },
@@ -276,6 +283,18 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
             Action::Retry(job.into()),
             "Correct the data, then retry. The file is rebuilt with the rows that are on hold, and needs a new \
              approval.",
+        )
+    } else if has(WhyOwed::Held) && record.conditions.keyed.filtered_queries() > 1 {
+        Step::new(
+            give_up,
+            "Correct the rows that are on hold in your database. They may belong together, so all of them wait until \
+             you choose whether to send them or write them off.",
+        )
+    } else if has(WhyOwed::Held) && record.conditions.keyed.are_in_pieces() {
+        Step::new(
+            give_up,
+            "Correct the rows that are on hold in your database. Then choose whether to send them or write them off, \
+             because the rows of a piece wait for each other until all have changed.",
         )
     } else if has(WhyOwed::Held) {
         Step::new(

@@ -12,6 +12,7 @@ use waybill_bundle::Manifest;
 use waybill_plugin::{Destination, examine};
 use waybill_remote::sftp::KeyPair;
 use waybill_rules::environment::Environment;
+use waybill_rules::rows::LONGEST_BALANCE_DAYS;
 use waybill_source::Dialect;
 
 use super::access::Entries;
@@ -229,11 +230,13 @@ impl Draft {
         } else {
             "# Only the query's results are sent. Jobs cannot upload a file of their own.\nfiles = false\n"
         };
-        let balance = self.query.as_ref().filter(|_| withholds).map(|query| {
-            // A watermark column that was only proposed has not been confirmed by anybody, and an import can fill it with
-            // times from years ago. So the balance then covers ten years.
-            let days = if query.has_proposed_watermark { 3650 } else { 90 };
-            format!("# A daily check searches this far back for rows that were missed.\nbalance = \"{days}d\"\n")
+        // No balance can check a query with :period_start.
+        let balance = self.query.as_ref().filter(|query| query.begins_with_history()).map(|query| {
+            if query.reads_delivered_until() {
+                format!("# A daily check searches this far back for rows that the watermark hides.\nbalance = \"{LONGEST_BALANCE_DAYS}d\"\n")
+            } else {
+                "# A daily check compares the query's rows with those that were sent.\nbalance = \"90d\"\n".to_owned()
+            }
         });
         let balance = balance.unwrap_or_default();
         let keeping = self.keeping.rules(!self.file.has_query());

@@ -264,7 +264,8 @@ impl Interview<'_> {
             }
         }
         query.offer_search_columns(prompt)?;
-        query.warn_of_periods(prompt, self.output)
+        query.warn_of_periods(self.output);
+        Ok(())
     }
 
     /// Keeps the query as it is if its database refuses the watermark, as MySQL does while its time zone is unclear.

@@ -5,7 +5,6 @@
 //! created.
 
 use regex::Regex;
-use waybill_rules::schedule::PERIOD;
 use waybill_source::{ColumnKind, Dialect, Layout, LayoutColumn};
 
 /// The usual names of a row's creation time, without underscores. A business date, such as `ordered_at`, can be long before
@@ -69,7 +68,7 @@ impl WholeTable {
 
     /// Returns `None` if no column says when a row was created. A row whose time is null or zero is read in every run.
     pub fn with_watermark(&self, layout: &Layout, dialect: Dialect) -> Option<String> {
-        let column = creation_column(layout)?;
+        let column = creation_column(layout).or_else(|| column_set_to_now(layout))?;
         let time = dialect.quote(column.stored_name.as_ref()?);
         let lacks_zone = column.kind == ColumnKind::TimeWithoutZone && dialect == Dialect::Postgres;
         let zone = if lacks_zone { " AT TIME ZONE 'UTC'" } else { "" };
@@ -78,27 +77,26 @@ impl WholeTable {
     }
 }
 
-/// The column that says when a row was created.
-pub(super) fn creation_column(layout: &Layout) -> Option<&LayoutColumn> {
-    let times = layout.columns.iter().filter_map(|column| {
+/// The columns that are stored times. Each has its stored name, also in lowercase and without underscores.
+fn times(layout: &Layout) -> impl Iterator<Item = (&LayoutColumn, &String, String)> {
+    layout.columns.iter().filter_map(|column| {
         let is_time = matches!(column.kind, ColumnKind::TimeWithZone | ColumnKind::TimeWithoutZone);
         let name = column.stored_name.as_ref().filter(|_| is_time)?;
-        let plain = name.to_lowercase().replace('_', "");
-        let has_usual_name = CREATION_TIMES.contains(&plain.as_str());
-        let is_set_once = layout.set_to_now.contains(name) && !UPDATE_WORDS.iter().any(|word| plain.contains(word));
-        (has_usual_name || is_set_once).then_some((has_usual_name, column))
-    });
-    times.min_by_key(|(has_usual_name, _)| !has_usual_name).map(|(_, column)| column)
+        Some((column, name, name.to_lowercase().replace('_', "")))
+    })
 }
 
-/// Puts the watermark in the place of `:period_start`. Returns `None` unless that is only a lower bound for the rows, because
-/// a sum over the period, for example, would change its value.
-pub(super) fn without_period_start(sql: &str, dialect: Dialect) -> Option<String> {
-    let [start, _] = PERIOD;
-    let uses = |sql: &str| dialect.parameters(sql).filter(|name| *name == start).count();
-    let involved = r"(?is)\b(group|over|case|distinct|limit|fetch|left|right|full)\b|\bnot\s*\(|\bnot\s+between|\b(sum|count|min|max|avg|\w+_agg)\s*\(|\bselect\b.*\bselect\b|:period_start.*\bwhere\b";
-    let bound = Regex::new(r"(?i)([^<]>=?|\bbetween)\s*:period_start\b(?:::timestamptz\b)?").ok()?;
-    let proposed = bound.replace_all(sql, format!("$1 {}", lookback(dialect))).into_owned();
-    let is_only_a_bound = uses(sql) == 1 && bound.find_iter(sql).count() == 1 && uses(&proposed) == 0;
-    (is_only_a_bound && !Regex::new(involved).ok()?.is_match(sql)).then_some(proposed)
+/// The column that says when a row was created, and that an edit does not move.
+pub(super) fn creation_column(layout: &Layout) -> Option<&LayoutColumn> {
+    let mut fixed = times(layout).filter(|(_, name, _)| !layout.set_on_update.contains(name));
+    fixed.find(|(.., plain)| CREATION_TIMES.contains(&plain.as_str())).map(|(column, ..)| column)
+}
+
+/// A column that is set when a row is inserted. It may be set again later, which does no harm to a watermark.
+fn column_set_to_now(layout: &Layout) -> Option<&LayoutColumn> {
+    let mut found = times(layout).filter(|(_, name, plain)| {
+        CREATION_TIMES.contains(&plain.as_str())
+            || (layout.set_to_now.contains(name) && !UPDATE_WORDS.iter().any(|word| plain.contains(word)))
+    });
+    found.next().map(|(column, ..)| column)
 }

@@ -63,7 +63,7 @@ pub(super) struct QueryOptions {
     pub all_rows: bool,
     /// The columns that identify a row, such as `id`. Each row is then sent once.
     ///
-    /// The query can use `:delivered_until`, the time up to which everything has been delivered.
+    /// The query can select all that is owed, because the ledger removes the rows that were sent.
     #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
     row_key: Vec<String>,
     /// Which rows are sent: new ones, also changed ones, or all [default with --table or --row-key: once].

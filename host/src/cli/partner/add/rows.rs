@@ -5,7 +5,7 @@ use waybill_rules::schedule::PERIOD;
 use waybill_source::{Column, Layout};
 
 use super::prompt::{Prompt, yes_or_no};
-use super::proposal::{creation_column, without_period_start};
+use super::proposal::creation_column;
 use super::query::{Query, ask_for_key};
 use crate::cli::output::Output;
 
@@ -63,28 +63,16 @@ impl Query {
         creation_column(layout).filter(|_| send == "once").map(|column| column.name.as_str())
     }
 
-    /// Warns of a query that selects new rows by period. Only a person's yes replaces it.
-    pub fn warn_of_periods(&mut self, prompt: Prompt, output: Output) -> anyhow::Result<()> {
-        let [has_start, has_end] = PERIOD.map(|name| self.parameters().contains(name));
-        let is_by_period = has_start || (has_end && !self.reads_delivered_until());
-        if !is_by_period || !self.skips_sent_rows() {
-            return Ok(());
+    /// Warns of a query that selects new rows by the start of their period.
+    pub fn warn_of_periods(&self, output: Output) {
+        let [start, _] = PERIOD;
+        if self.skips_sent_rows() && self.parameters().contains(start) {
+            output.notice(
+                "Warning: a query with :period_start loses a row that is committed or released after its period's file \
+                 was built. Leave that bound out, because the ledger removes the rows that were sent. The first file \
+                 then has all older rows, unless you skip them.",
+            );
         }
-        let warning = "Warning: a query that selects by period can lose a row that is committed after its period's file was built.";
-        let Some(proposed) = without_period_start(&self.sql, self.dialect) else {
-            output.notice(&format!(
-                "{warning} Select from :delivered_until minus two days, or leave the period \
-                 out. The first file then has all older rows, unless you skip them."
-            ));
-            return Ok(());
-        };
-        output.notice(&format!(
-            "{warning} This query finds such rows. Its first file also has all older rows, unless you skip them:\n{proposed}"
-        ));
-        if prompt.is_interactive() && prompt.require("Use this query? [yes/no]", "", yes_or_no)? {
-            (self.sql, self.has_proposed_watermark) = (proposed, true);
-        }
-        Ok(())
     }
 
     /// Says in a few words which rows are sent.
@@ -107,15 +95,22 @@ impl Query {
         let reading = if self.has_proposed_watermark {
             "\nEach run looks back two days for rows that were committed late. A daily check reports any \
              older missed rows from the last ten years."
-        } else if self.with_watermark().is_some() {
-            "\nEach run reads all rows of this query, and leaves out those that were already sent."
         } else if self.begins_with_history() && !self.reads_delivered_until() {
-            "\nEach run reads all rows of this query, and leaves out those that were already sent. Waybill \
-             can propose a faster query if you send the new rows of a whole table that has a primary key and a \
-             creation time: a column such as created_at, or one whose default is the current time."
+            "\nEach run reads all rows of this query, and leaves out those that were already sent."
         } else {
             ""
         };
-        format!("The query is:\n  {}{reading}", self.sql.trim().replace('\n', "\n  "))
+        let created = match (self.created(), &self.keyed) {
+            (Some(column), _) => format!(
+                "\nThe setting `created` names the column {column}, so a row with an old key and a later time is \
+                 reported as a reused key. Remove it from destinations.toml if edits change that column."
+            ),
+            (None, Some((_, send))) if send == "once" => {
+                "\nA reused key would go unnoticed, because no column is known to keep a row's creation time."
+                    .to_owned()
+            }
+            (None, _) => String::new(),
+        };
+        format!("The query is:\n  {}{reading}{created}", self.sql.trim().replace('\n', "\n  "))
     }
 }
