@@ -116,7 +116,7 @@ async fn prb_02_a_balance_that_cannot_run_needs_a_person() -> anyhow::Result<()>
     let host = acme.host().await?;
     acme.becomes(&acme.create("a --scope period_start=2020-01-01T00:00:00Z"), "Completed").await?;
     acme.ok("waybill partner balance acme");
-    acme.run("waybill status").says(4, &["Not balanced: acme", "Use :delivered_until"]);
+    acme.run("waybill status").says(4, &["Not balanced: acme", "Leave that bound out"]);
     acme.ok("waybill doctor snooze balance_failed --for 300d --reason 'no row is ever late'");
     let _host = edited(&acme, host, "balance =", "keep_rows = '400d'\nbalance =").await?;
     acme.until("waybill status", GREEN).await.map(drop)
