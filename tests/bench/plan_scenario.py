@@ -250,6 +250,10 @@ def changed_minds(partner: Partner) -> Iterator[str]:
     partner.answer(f"status-{again}.1", {str(key): "ok" if key % 2 else "refused" for key in keys})
     partner.look_at(again, keys)
 
+    # The host keeps examining open problems, which would add to every later step in proportion to its duration.
+    yield "the dispute about the lost file is closed"
+    decide("job", "give-up", lost)
+
     yield "the partner refuses rows of a file that was thought lost, and they are written off"
     keys = partner.add()
     lost = partner.export(partner.size)
