@@ -92,7 +92,7 @@ examples: ## Builds the bundles of plugins/examples with their libraries, and ha
 	@tests/long.sh --run-ignored only plugin_commands::
 
 simulation: program ## Real hosts with simulated partners and operators: ARGUMENTS='--seeds 1-999 --minutes 30', or --mutants.
-	@tests/setup.sh bench
+	@tests/setup.sh simulation
 	@WAYBILL="$(BUILT_PROGRAM)" PYTHONPATH=tests/bench target/bench/python/bin/python -B tests/simulation/main.py $(ARGUMENTS)
 
 ledger-simulation: ## A year of the ledger alone, with replicas and damaged journals, for each of SEEDS=1-200, or SEEDS=36,71.

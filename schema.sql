@@ -153,6 +153,27 @@ ALTER TABLE answer_differences ADD CONSTRAINT answer_differences_answer_id_fkey 
 ALTER TABLE answer_differences ADD CONSTRAINT answer_differences_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
 GRANT SELECT ON answer_differences TO waybill_api;
 
+-- The files whose download has begun, and which are not stored yet. Some servers remove a file once it is read, so a
+-- row whose file is gone may be a lost answer.
+CREATE TABLE answer_downloads (
+    -- The file is an answer for this destination.
+    destination_id uuid NOT NULL,
+    -- Its name, relative to that destination's directory.
+    name text NOT NULL,
+    -- Its size in the listing, or -1 if the server reports none.
+    listed_bytes bigint NOT NULL,
+    -- Its time in the listing, or -1 if the server reports none.
+    listed_modified bigint NOT NULL,
+    -- When Waybill saw it.
+    listed_at timestamp with time zone NOT NULL,
+    -- A round of this destination has begun the download.
+    downloader_id uuid NOT NULL,
+    -- This is the token of that round. Nobody else downloads the file while the round lasts.
+    token uuid NOT NULL
+);
+ALTER TABLE answer_downloads ADD CONSTRAINT answer_downloads_pkey PRIMARY KEY (destination_id, name);
+ALTER TABLE answer_downloads ADD CONSTRAINT answer_downloads_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+
 -- Each row has the state of polling one destination for answers. One poll is called a round.
 CREATE TABLE answer_folders (
     -- The destination.
@@ -261,6 +282,8 @@ CREATE TABLE answer_parts (
     returned_at timestamp with time zone,
     -- When a person matched the part to its job. It is null after a second reading, and for matches from before 0.7.0.
     decided_at timestamp with time zone,
+    -- An X12 acknowledgment names this kind of document beside its control number, such as IN for invoices.
+    functional_group text,
     CONSTRAINT ck_answer_parts_tied CHECK ((((job_id IS NULL) = (tied_by IS NULL)) AND ((job_id IS NULL) = (why_untied IS NOT NULL)))),
     CONSTRAINT ck_answer_parts_why CHECK ((why_untied = ANY (ARRAY['fits_none'::text, 'fits_several'::text, 'names_nothing'::text, 'repeated'::text, 'other_rows'::text, 'after_loss'::text, 'other_amount'::text, 'unproven_return'::text, 'unclear'::text, 'skipped'::text, 'mentioned'::text])))
 );
@@ -400,6 +423,14 @@ CREATE TABLE answers (
     rereads uuid,
     -- The text into which its reader has converted it, unless it was encrypted.
     text_upload_id uuid,
+    -- The reader has finished with this outcome and problem, but other destinations still have to read their copies of
+    -- the file. It is null at any other time.
+    pending_end jsonb,
+    -- People cannot see this answer, because its file is wholly about another tenant, or may turn out to be.
+    is_hidden boolean DEFAULT false NOT NULL,
+    -- The server removed the file when it was downloaded, and no reader has taken it for an answer. It is set on one
+    -- copy for each tenant.
+    vanished_when_read boolean DEFAULT false NOT NULL,
     CONSTRAINT ck_answers_dismissed CHECK ((num_nonnulls(dismissed_by, dismissed_because, dismissed_at) = ANY (ARRAY[0, 3]))),
     CONSTRAINT ck_answers_outcome CHECK ((outcome = ANY (ARRAY['read'::text, 'other_kind'::text, 'unreadable'::text]))),
     CONSTRAINT ck_answers_read CHECK (((read_at IS NULL) = (outcome IS NULL)))
@@ -412,18 +443,17 @@ CREATE INDEX ix_answers_destination ON answers USING btree (destination_id, list
 CREATE INDEX ix_answers_newest ON answers USING btree (tenant_id, listed_at DESC, id DESC);
 CREATE INDEX ix_answers_open ON answers USING btree (destination_id, listed_at) WHERE (needs_person OR (read_at IS NULL));
 CREATE INDEX ix_answers_text ON answers USING btree (text_upload_id) WHERE (text_upload_id IS NOT NULL);
+CREATE INDEX ix_answers_upload ON answers USING btree (upload_id);
+CREATE INDEX ix_answers_vanished ON answers USING btree (destination_id, listed_at) WHERE vanished_when_read;
 CREATE UNIQUE INDEX uq_answers_rereads ON answers USING btree (rereads) WHERE (rereads IS NOT NULL);
-CREATE UNIQUE INDEX uq_answers_upload ON answers USING btree (upload_id);
 ALTER TABLE answers ADD CONSTRAINT answers_about_job_fkey FOREIGN KEY (about_job) REFERENCES export_jobs(id);
 ALTER TABLE answers ADD CONSTRAINT answers_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
 ALTER TABLE answers ADD CONSTRAINT answers_rereads_fkey FOREIGN KEY (rereads) REFERENCES answers(id);
 ALTER TABLE answers ADD CONSTRAINT answers_text_upload_id_fkey FOREIGN KEY (text_upload_id) REFERENCES uploads(id);
 ALTER TABLE answers ADD CONSTRAINT answers_upload_id_fkey FOREIGN KEY (upload_id) REFERENCES uploads(id);
-GRANT INSERT (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, upload_id, bytes, sha256)
-    ON answers TO waybill_worker;
 GRANT SELECT ON answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
-GRANT UPDATE (upload_id, bytes, sha256, text_upload_id) ON answers TO waybill_worker;
+GRANT UPDATE (text_upload_id) ON answers TO waybill_worker;
 
 -- Each row is an API token, a session or a single-use sign-in link. Only the SHA-256 digest of its secret is stored.
 CREATE TABLE api_tokens (
@@ -2758,5 +2788,6 @@ CREATE TYPE finding AS (
 	is_warning boolean,
 	fitting_jobs uuid[],
 	tied_by text,
-	why_untied text
+	why_untied text,
+	functional_group text
 );

@@ -11,6 +11,7 @@
 #   tests/setup.sh dist-check only what `make dist-check` uses, into target/tools; it needs micromamba
 #   tests/setup.sh plugins    only the plugins, with the examples in JavaScript and Python, into target/plugins
 #   tests/setup.sh servers    only the servers that are Python packages, those for FTPS, nginx and Azurite, into target/servers
+#   tests/setup.sh simulation only what the benchmarks need, and the servers that are Python packages
 #   tests/setup.sh stores     only SeaweedFS and MinIO, into target/servers; it needs micromamba
 #   tests/setup.sh helm       only Helm, into target/tools; it needs micromamba, unless helm is on the PATH
 #   tests/setup.sh tools      only the linters, the fuzzer and the provider of sign-ins, into target/tools
@@ -474,6 +475,7 @@ case "${1:-all}" in
     all) packages; rust_plugins; interpreted_for_tests; servers; tools tools ;;
     core) find_missing_for_core; install_missing; rust_plugins; core_servers ;;
     gate) gate ;;
+    simulation) "$0" bench; core_servers ;;
     gate-packages) gate_packages ;;
     packages) packages ;;
     demo) find_missing_for_demo; install_missing ;;

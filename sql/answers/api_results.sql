@@ -114,6 +114,15 @@ BEGIN
             DELETE FROM awaited_results WHERE job_id = job.id;
             CONTINUE;
         END IF;
+        -- A commit that refuses every row may create no import, so that there is no id to ask about.
+        IF NOT EXISTS (SELECT FROM reply_fields WHERE job_id = job.id AND id_at IS NOT NULL) THEN
+            CONTINUE WHEN EXISTS (
+                SELECT FROM answers WHERE about_job = job.id AND starts_with(name, 'commit/') AND read_at IS NULL
+            );
+            DELETE FROM awaited_results
+            WHERE job_id = job.id AND EXISTS (SELECT FROM commit_replies(job.id) WHERE result = 'refused');
+            CONTINUE WHEN FOUND;
+        END IF;
         -- Postpone the job before its result is requested. Otherwise a job for which the API keeps failing would come
         -- before the others in every round.
         UPDATE awaited_results
@@ -125,6 +134,13 @@ BEGIN
             RETURN jsonb_build_object(
                 'job', job.id,
                 'routes', missing,
+                'counts_accept_all', EXISTS (
+                    SELECT FROM parts_of_job(job.id), job_answers
+                    WHERE (part).counted_accepted = job.row_count
+                      AND job_id = job.id
+                      AND result = 'accepted'
+                      AND NOT counts_disagree
+                ),
                 'waited_seconds', greatest(extract(epoch FROM round_began - awaited.since), 0)::bigint,
                 'server', (
                     SELECT detail ->> 'endpoint'
@@ -154,7 +170,8 @@ COMMENT ON FUNCTION next_awaited_result IS
     'Returns the next delivered job whose result the current round should request, or null if none is due. The keys '
     'are `job`, `routes` (those of `routes` that lack an answer), `waited_seconds`, `server` (where the file was '
     'sent), and `values` (the file name, key and ids that fill the routes'' placeholders). The job is due again after '
-    'a tenth of the time that it has waited, up to an hour, but never sooner than `pause`.';
+    'a tenth of the time that it has waited, up to an hour, but never sooner than `pause`. `counts_accept_all` says '
+    'that another result counts every row as accepted.';
 GRANT EXECUTE ON FUNCTION next_awaited_result TO waybill_worker;
 
 CREATE FUNCTION answer_for_result(of_job uuid, route text) RETURNS answers LANGUAGE plpgsql AS $$
@@ -199,12 +216,7 @@ BEGIN
         SET read_at = clock_timestamp(), outcome = 'unreadable', problem = why_missing
         WHERE id = answer.id;
         PERFORM refresh_answer_status(answer.id);
-        PERFORM announce(
-            'answer.needs_person', tenant_id, destination_id, NULL,
-            jsonb_build_object('answer', id, 'answer_name', name, 'outcome', outcome)
-        )
-        FROM answers
-        WHERE id = answer.id AND needs_person AND NOT answer.needs_person;
+        PERFORM announce_answer(answer.id) WHERE NOT answer.needs_person;
     END IF;
 END $$;
 COMMENT ON FUNCTION add_result IS
@@ -233,7 +245,7 @@ COMMENT ON FUNCTION add_failed_import IS
     'person has supplied the result.';
 GRANT EXECUTE ON FUNCTION add_failed_import TO waybill_reconciler, waybill_recovery;
 
-CREATE FUNCTION add_refused_result(of_job uuid, route text, with_rules jsonb, their_reason text) RETURNS void
+CREATE FUNCTION add_result_for_file(of_job uuid, route text, with_rules jsonb, their_reason text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     answer answers := answer_for_result(of_job, route);
@@ -248,14 +260,18 @@ BEGIN
         reading = NULL, dismissed_by = NULL, dismissed_because = NULL, dismissed_at = NULL
     WHERE id = answer.id;
     part := find_or_add_api_part(answer, NULL);
-    UPDATE answer_parts SET file_result = 'refused', file_code = 'import failed', file_reason = their_reason
+    UPDATE answer_parts
+    SET file_result = CASE WHEN their_reason IS NULL THEN 'accepted' ELSE 'refused' END,
+        file_code = CASE WHEN their_reason IS NULL THEN 'no error report' ELSE 'import failed' END,
+        file_reason = their_reason
     WHERE id = part;
     PERFORM refresh_answer_status(answer.id);
 END $$;
-COMMENT ON FUNCTION add_refused_result IS
-    'Records that the import of a job has failed and that the partner has kept nothing, as a refusal of its file. '
-    '`with_rules` has the settings of the route''s reader.';
-GRANT EXECUTE ON FUNCTION add_refused_result TO waybill_worker;
+COMMENT ON FUNCTION add_result_for_file IS
+    'Records a result that has no content. With `their_reason`, the import has failed and the partner has kept '
+    'nothing, which is a refusal of the file. Without it, the partner has counted every row as accepted and has no '
+    'error report. `with_rules` has the settings of the route''s reader.';
+GRANT EXECUTE ON FUNCTION add_result_for_file TO waybill_worker;
 
 CREATE FUNCTION reason_of_refused_result(of_job uuid) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -268,7 +284,7 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION reason_of_refused_result IS
-    'Returns the partner''s reason that add_refused_result has stored for a job, or null. Reasons that a reader has '
+    'Returns the partner''s reason that add_result_for_file has stored for a job, or null. Reasons that a reader has '
     'found are left out, because they may quote a row.';
 GRANT EXECUTE ON FUNCTION reason_of_refused_result TO waybill_api, waybill_corrector, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;

@@ -176,11 +176,12 @@ COMMENT ON FUNCTION doubt_about_match IS
     'was already said of another job. after_loss: a job that was lost in a restore may fit too. fits_several: its '
     'labels also fit the file that this one replaces. other_rows: the file had none of its rows.';
 
-CREATE FUNCTION find_or_match_part(answer answers, identifier text, kinds text[], jobs_with_rows uuid[])
+CREATE FUNCTION find_or_match_part(answer answers, identifier text, kinds text[], jobs_with_rows uuid[], of_group text)
 RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
-    grouping_key text := coalesce('word ' || identifier, 'rows ' || jobs_with_rows::text, 'nothing');
+    grouping_key text := coalesce('word ' || identifier, 'rows ' || jobs_with_rows::text, 'nothing')
+        || coalesce(' in ' || of_group, '');
     -- Serial numbers are stored without leading zeros.
     serial text := CASE WHEN identifier ~ '^[0-9]+$' THEN regexp_replace(identifier, '^0+(?=.)', '') END;
     part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = answer.id AND grouped_by = grouping_key);
@@ -206,15 +207,18 @@ BEGIN
                    AND quote = CASE wanted WHEN 'serial' THEN serial ELSE identifier END
                  ORDER BY authorized_at DESC LIMIT 100
              ) AS latest
+        WHERE (of_group = answer.rules ->> 'functional_group') IS NOT FALSE
     );
     IF is_by_label THEN
         -- A label may mean a different row in each file, so a recent file must not be preferred to an old one.
         answer.rules := answer.rules || '{"period_seconds": 0}';
     END IF;
     fits := public.best_matching_jobs(answer, coalesce(jobs_with_rows, ARRAY(SELECT job_id FROM unnest(matches))));
-    INSERT INTO public.answer_parts (answer_id, number, grouped_by, quote, fitting_jobs, job_id, tied_by, why_untied)
+    INSERT INTO public.answer_parts (
+        answer_id, number, grouped_by, quote, functional_group, fitting_jobs, job_id, tied_by, why_untied
+    )
     SELECT answer.id, (SELECT coalesce(max(number), 0) + 1 FROM public.answer_parts WHERE answer_id = answer.id),
-           grouping_key, identifier, fits, CASE WHEN cardinality(fits) = 1 THEN fits[1] END,
+           grouping_key, identifier, of_group, fits, CASE WHEN cardinality(fits) = 1 THEN fits[1] END,
            CASE
                WHEN cardinality(fits) = 1 THEN coalesce(
                    (SELECT min(kind) FROM unnest(matches) WHERE job_id = fits[1]),
@@ -233,7 +237,8 @@ END $$;
 COMMENT ON FUNCTION find_or_match_part IS
     'Returns the id of the part for findings that quote the identifier `identifier`, or whose rows were in the files '
     'of `jobs_with_rows`, and creates the part if necessary. `kinds` lists the kinds of identifier that `identifier` '
-    'may be. A new part is matched if exactly one job fits.';
+    'may be. A new part is matched if exactly one job fits. None fits if `of_group` is another functional group than '
+    'the one that the destination sends.';
 
 CREATE FUNCTION find_or_add_part(of_answer uuid, grouping_key text, jobs uuid[], matched_by text, why_unmatched text)
 RETURNS bigint
@@ -361,7 +366,9 @@ DECLARE
     answer answers;
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE tenant_id = tenant AND id = to_job);
     unmatched bigint[];
+    same_part answer_parts;
 BEGIN
+    PERFORM lock_answer_file(destination_id, name) FROM answers WHERE tenant_id = tenant AND id = of_answer;
     SELECT * INTO answer FROM answers WHERE tenant_id = tenant AND id = of_answer FOR NO KEY UPDATE;
     unmatched := ARRAY(
         SELECT id
@@ -379,7 +386,11 @@ BEGIN
     ELSIF cardinality(unmatched) > 1 THEN
         RETURN 'SeveralParts';
     ELSIF job.destination_id <> answer.destination_id THEN
-        RETURN 'OtherDestination';
+        same_part := same_part_at(job.destination_id, unmatched[1]);
+        RETURN CASE
+            WHEN same_part.id IS NULL THEN 'OtherDestination'
+            ELSE match_answer_by_hand(tenant, same_part.answer_id, same_part.number, to_job, person, reason)
+        END;
     ELSIF NOT coalesce(job.delivery_authorized_at < answer.listed_at AND may_have_arrived(job), false) THEN
         RETURN 'NotSentBefore';
     ELSIF (SELECT why_untied IN ('unclear', 'skipped', 'mentioned') FROM answer_parts WHERE id = unmatched[1])
@@ -398,6 +409,7 @@ BEGIN
         decided_at = clock_timestamp()
     WHERE id = unmatched[1];
     PERFORM refresh_answer_status(of_answer);
+    PERFORM apply_match_to_copies(answer);
     RETURN 'Tied';
 END $$;
 COMMENT ON FUNCTION match_answer_by_hand IS
@@ -405,7 +417,8 @@ COMMENT ON FUNCTION match_answer_by_hand IS
     'null, the answer must have exactly one unmatched part. Returns Tied on success, or else the obstacle. '
     'NotSentBefore: the job''s file cannot have reached the partner before the answer was seen. NotInFile: the part '
     'holds unclear, skipped or merely mentioned records, or returns of rows that the file did not have. '
-    'PaidByLaterFile: it returns rows that the partner refused in this file, and accepted in a later one.';
+    'PaidByLaterFile: it returns rows that the partner refused in this file, and accepted in a later one. If the job '
+    'goes to another destination that reads the same folder, the part is matched in that destination''s copy.';
 GRANT EXECUTE ON FUNCTION match_answer_by_hand TO waybill_api;
 
 CREATE FUNCTION dismiss_answer(tenant uuid, of_answer uuid, person text, reason text) RETURNS text

@@ -121,6 +121,12 @@ BEGIN
           SELECT stands_for FROM answers WHERE destination_id = NEW.id AND outcome = 'read' AND stands_for IS NOT NULL
       )
       AND EXISTS (SELECT FROM uploads WHERE uploads.id = upload_id AND removed_at IS NULL);
+    -- The change may have stopped the download of other programs' files.
+    UPDATE answers
+    SET vanished_when_read = false
+    WHERE destination_id = NEW.id
+      AND vanished_when_read
+      AND OLD.rules #> '{answers,digest}' IS DISTINCT FROM NEW.rules #> '{answers,digest}';
     PERFORM queue_rereading(id)
     FROM answers
     WHERE destination_id = NEW.id
@@ -213,6 +219,11 @@ FROM answer_folders
 JOIN destinations ON destinations.id = destination_id
 WHERE problem IS NOT NULL AND rules ? 'answers'
 UNION ALL
+SELECT DISTINCT 'other_files_taken', destination_id, NULL::uuid, coalesce(substring(rules ->> 'name', '.*/'), './'),
+       NULL::uuid
+FROM answers
+WHERE vanished_when_read AND outcome = 'other_kind' AND listed_at > statement_timestamp() - interval '7 days'
+UNION ALL
 SELECT 'answer_overdue', awaiting.id, job_id, (SELECT delivery_key FROM export_jobs WHERE id = job_id), NULL
 FROM destinations AS awaiting, LATERAL (
     SELECT DISTINCT job AS job_id
@@ -223,7 +234,7 @@ FROM destinations AS awaiting, LATERAL (
 WHERE rules ? 'answers' AND (SELECT status FROM export_jobs WHERE id = job_id) = 'Completed';
 COMMENT ON VIEW answer_concerns IS
     'What needs attention about answers: single answers that need a person, destinations whose answers cannot be '
-    'fetched, and delivered files on which the partner has not decided within a reader''s period. Such an overdue file '
-    'is listed for a week.';
+    'fetched, folders in which a download has removed a file that is no answer, and delivered files on which the '
+    'partner has not decided within a reader''s period. The last two are listed for a week.';
 GRANT SELECT ON answer_concerns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;

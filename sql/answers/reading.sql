@@ -8,7 +8,8 @@
 --   delivery form a part, which is matched to at most one job.
 
 CREATE FUNCTION claim_answer_folder(
-    served uuid[], rules_digests text[], new_token uuid, lease interval, OUT destination uuid, OUT was_requested boolean
+    served uuid[], rules_digests text[], new_token uuid, lease interval, OUT destination uuid,
+    OUT was_requested boolean, OUT only_reads boolean
 )
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
@@ -80,15 +81,37 @@ BEGIN
       )
     ORDER BY tried_at NULLS FIRST LIMIT 1
     FOR UPDATE OF folder SKIP LOCKED;
+    only_reads := destination IS NULL;
+    -- Another destination has stored a file for this one too, and waits until it is read. That needs no login, so it
+    -- is done even if the destination is disabled or needs attention.
+    IF only_reads THEN
+        SELECT folder.destination_id, false INTO destination, was_requested
+        FROM unnest(served, rules_digests) AS offered (id, digest)
+        JOIN answer_folders AS folder ON folder.destination_id = offered.id
+        WHERE coalesce(expires_at < clock_timestamp(), true)
+          AND EXISTS (
+              SELECT FROM answers
+              WHERE destination_id = offered.id
+                AND read_at IS NULL
+                AND pending_end IS NULL
+                AND rereads IS NULL
+                AND EXISTS (SELECT FROM other_copies(id) WHERE (copy).pending_end IS NOT NULL)
+              OFFSET 0
+          )
+          AND (SELECT rules #>> '{answers,digest}' FROM destinations WHERE id = offered.id) = offered.digest
+        LIMIT 1
+        FOR UPDATE OF folder SKIP LOCKED;
+    END IF;
     UPDATE answer_folders
-    SET token = new_token, expires_at = clock_timestamp() + lease, tried_at = clock_timestamp()
+    SET token = new_token, expires_at = clock_timestamp() + lease,
+        tried_at = CASE WHEN only_reads THEN tried_at ELSE clock_timestamp() END
     WHERE destination_id = destination;
 END $$;
 COMMENT ON FUNCTION claim_answer_folder IS
     'Claims one destination at which a round is due, and returns it, or null if there is none. `served` lists the '
     'caller''s destinations, and `rules_digests` the digest of its answer rules for each, which must be that of the '
     'active version. `was_requested` says that a person asked for the round. While no answer is expected, a round is '
-    'due once an hour.';
+    'due once an hour. `only_reads` says that the round only has to read stored files.';
 GRANT EXECUTE ON FUNCTION claim_answer_folder TO waybill_worker;
 
 CREATE FUNCTION skip_old_answers(destination uuid, names text[], sizes bigint[], times bigint[])
@@ -165,7 +188,7 @@ BEGIN
     UPDATE answers
     SET reading = token, rules = with_rules, reader = with_rules ->> 'reader', read_at = NULL, outcome = NULL,
         text_upload_id = NULL
-    WHERE id = of_answer AND coalesce(outcome, 'unreadable') = 'unreadable';
+    WHERE id = of_answer AND coalesce(outcome, 'unreadable') = 'unreadable' AND pending_end IS NULL;
     IF FOUND THEN
         PERFORM discard_findings(of_answer);
         RETURN true;
@@ -194,6 +217,7 @@ COMMENT ON FUNCTION discard_findings IS
 -- - `result` is received (not decided yet), accepted, partly_accepted or refused. `code` and `reason` are the partner's
 --   own.
 -- - `quote` is the partner's identifier for the delivery. `quoted_as` is its kind, if it comes from the answer's name.
+--   `functional_group` is the kind of document that an X12 acknowledgment names beside it.
 -- - `words` is the partner's identifier for the row or group, and `digest` is a hash of it.
 -- - `fitting_jobs` is set, with `tied_by` or `why_untied`, if the host has already done the matching, as it does for
 --   returns.
@@ -238,7 +262,7 @@ BEGIN
                        AND answer.rules ->> 'query' IS NOT NULL
                    THEN coalesce(jobs_by_row ->> digest::text, '{}')
                END AS jobs,
-               fitting_jobs, tied_by, why_untied,
+               fitting_jobs, tied_by, why_untied, functional_group,
                -- Each doubtful return gets its own part, so that a person can decide on it separately.
                CASE
                    WHEN fitting_jobs = '{}' THEN why_untied
@@ -246,7 +270,7 @@ BEGIN
                END AS label,
                array_agg(number) AS numbers
         FROM unnest(findings)
-        GROUP BY 1, 2, 3, 4, 5, 6, 7
+        GROUP BY 1, 2, 3, 4, 5, 6, 7, 8
         ORDER BY min(number)
     LOOP
         found_part := CASE
@@ -256,7 +280,7 @@ BEGIN
                 )
             ELSE find_or_match_part(
                 answer, grouped.quote, CASE WHEN grouped.quoted_as IS NULL THEN kinds ELSE ARRAY[grouped.quoted_as] END,
-                grouped.jobs::uuid[]
+                grouped.jobs::uuid[], grouped.functional_group
             )
         END;
         FOREACH finding_number IN ARRAY grouped.numbers LOOP
@@ -327,66 +351,6 @@ COMMENT ON FUNCTION end_report IS
     'Closes the parts of one report (one file in an archive), so that the next report gets its own parts. If two '
     'reports shared a part, their counts would add up, and a refusal in one would hide an acceptance in the other.';
 GRANT EXECUTE ON FUNCTION end_report TO waybill_worker;
-
-CREATE FUNCTION finish_reading(
-    of_answer uuid, token uuid, ended_as text, why text, reader_sha256 bytea, signer text, decrypted boolean
-) RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-DECLARE
-    answer answers;
-    -- An answer that already needed attention for the same reason is not announced again.
-    is_already_known boolean := (
-        SELECT needs_person AND problem IS NOT DISTINCT FROM why FROM answers WHERE id = of_answer
-    );
-BEGIN
-    UPDATE answers
-    SET read_at = clock_timestamp(), outcome = ended_as, problem = why, reader_digest = reader_sha256,
-        signed_by = signer, was_encrypted = decrypted
-    WHERE id = of_answer AND reading = token AND read_at IS NULL
-    RETURNING * INTO answer;
-    IF NOT FOUND THEN
-        RETURN false;
-    ELSIF ended_as <> 'read' THEN
-        PERFORM discard_findings(of_answer);
-    END IF;
-    -- Some doubts about a match show only once all findings are stored. A doubtful part is left to a person.
-    WITH doubted AS MATERIALIZED (
-        SELECT id, doubt_about_match(answer, part) AS doubt
-        FROM answer_parts AS part
-        WHERE answer_id = of_answer AND job_id IS NOT NULL
-    )
-    UPDATE answer_parts
-    SET job_id = NULL, tied_by = NULL, why_untied = doubt
-    FROM doubted
-    WHERE answer_parts.id = doubted.id AND doubt IS NOT NULL;
-    IF answer.rereads IS NULL THEN
-        PERFORM refresh_answer_status(of_answer);
-    ELSE
-        -- From here on, work on the original answer. It is announced only if the second reading differs.
-        of_answer := answer.rereads;
-        is_already_known := NOT replace_reading(answer);
-    END IF;
-    -- If the reader was changed during this reading, the answer is read again with the new one.
-    PERFORM queue_rereading(of_answer)
-    FROM destinations
-    WHERE id = answer.destination_id AND rules #>> '{answers,digest}' <> answer.rules ->> 'digest';
-    -- In that case (`FOUND`), a file that the old reader did not regard as an answer becomes unread again.
-    UPDATE answers
-    SET read_at = NULL, outcome = NULL, reading = NULL
-    WHERE id = of_answer AND outcome = 'other_kind' AND FOUND;
-    PERFORM announce(
-        'answer.needs_person', tenant_id, destination_id, NULL,
-        jsonb_build_object('answer', id, 'answer_name', name, 'outcome', outcome)
-    )
-    FROM answers
-    WHERE id = of_answer AND needs_person AND NOT is_already_known;
-    RETURN true;
-END $$;
-COMMENT ON FUNCTION finish_reading IS
-    'Ends a reading with the outcome `ended_as`: read, unreadable (`why` gives the reason), or other_kind (the file is '
-    'not an answer). The findings count only if it is read. `reader_sha256` is the SHA-256 of the reader''s plugin, '
-    'and `signer` is the key whose signature on the answer was verified. Returns false if another reading has begun.';
-GRANT EXECUTE ON FUNCTION finish_reading TO waybill_worker;
 
 CREATE FUNCTION dismiss_incomplete_answer(incomplete uuid, whole uuid, reason text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

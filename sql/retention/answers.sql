@@ -37,17 +37,16 @@ COMMENT ON FUNCTION answer_is_needed IS
 CREATE FUNCTION erase_answer_text() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-    parts bigint[] := ARRAY(
-        SELECT part.id FROM answers JOIN answer_parts AS part ON part.answer_id = answers.id WHERE upload_id = NEW.id
-    );
+    copies uuid[] := ARRAY(SELECT id FROM answers WHERE upload_id = NEW.id);
+    parts bigint[] := ARRAY(SELECT id FROM answer_parts WHERE answer_id = ANY (copies));
 BEGIN
     UPDATE answer_parts SET file_reason = NULL WHERE id = ANY (parts);
     UPDATE answer_rows
     SET words = NULL, reason = NULL, row_key = NULL
     WHERE part_id = ANY (parts) AND num_nonnulls(words, reason) > 0;
     UPDATE answer_notices SET reason = NULL WHERE part_id = ANY (parts);
-    DELETE FROM manual_matches WHERE answer_id = (SELECT id FROM answers WHERE upload_id = NEW.id);
-    UPDATE answer_differences SET words = NULL WHERE answer_id = (SELECT id FROM answers WHERE upload_id = NEW.id);
+    DELETE FROM manual_matches WHERE answer_id = ANY (copies);
+    UPDATE answer_differences SET words = NULL WHERE answer_id = ANY (copies);
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION erase_answer_text IS

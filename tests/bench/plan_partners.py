@@ -67,6 +67,8 @@ class Terms:
     manifest: str = WHOLE_FILE
     query: str = ""
     rules: str = 'keep_rows = "1s"'
+    # A second destination reads the same folder.
+    has_neighbor: bool = False
 
 
 def waybill(*words: object, ends: tuple[int, ...] = (0,)) -> None:
@@ -99,8 +101,12 @@ class Partner:
         (bundle / "partner.toml").write_text(head + terms.manifest)
         own = {"id": uuid.uuid4(), "name": name, "tenant": TENANT, "folder": self.folder}
         query = terms.query.format(half=size // 2)
+        neighbor = own | {"id": uuid.uuid4(), "name": f"{name}-neighbor"}
         (bundle / "destinations.toml").write_text(
-            DESTINATION.format(**own, url=rig.url(database="source"), send=terms.send, query=query, rules=terms.rules)
+            "".join(
+                DESTINATION.format(**one, url=rig.url(database="source"), send=terms.send, query=query, rules=terms.rules)
+                for one in [own, neighbor][: 1 + terms.has_neighbor]
+            )
         )
 
     def add(self, days_ago: int = 0) -> range:
@@ -109,9 +115,9 @@ class Partner:
         self.insert(keys, days_ago)
         return keys
 
-    def insert(self, keys: range, days_ago: int) -> None:
+    def insert(self, keys: range, days_ago: int, destination: str | None = None) -> None:
         insert = "INSERT INTO payments SELECT %s, unnest(%s::integer[]), 12.50, now() - %s * interval '1 day'"
-        self.source.execute(insert, (self.name, list(keys), days_ago))
+        self.source.execute(insert, (destination or self.name, list(keys), days_ago))
 
     def change(self, keys: range, by: int = 1) -> None:
         update = "UPDATE payments SET amount = amount + %s, changed = now() WHERE destination = %s AND id = ANY (%s)"

@@ -1,7 +1,7 @@
 """What happens to rows and answers in the check of plans. Each story yields the name of a step, and then takes it."""
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 from plan_partners import READER, TEMPLATE, WHOLE_FILE, Partner, Terms, decide, key_file, waybill
@@ -275,6 +275,32 @@ def changed_minds(partner: Partner) -> Iterator[str]:
     partner.answer(f"return-{second}.1", {str(key): "refused" for key in retried})
 
 
+def shared_folder(partner: Partner) -> Iterator[str]:
+    def put(name: str, keys: Iterable[int]) -> str:
+        """Returns the id of the neighbor's copy, once it is read."""
+        Path(name).write_text("id,result\n" + "".join(f"{key},{'ok' if key % 2 else 'refused'}\n" for key in keys))
+        Path(name).rename(partner.folder / "answers" / name)
+        waybill("answer", "fetch", partner.name)
+        read = """SELECT answers.id FROM answers JOIN destinations ON destinations.id = destination_id
+            WHERE destinations.name = %s AND answers.name = %s AND read_at IS NOT NULL"""
+        until(f"the answer {name}", lambda: partner.rig.sql(read, neighbor, f"answers/{name}"), every=0.02)
+        return str(partner.rig.sql(read, neighbor, f"answers/{name}"))
+
+    yield "two destinations send rows, some with the same keys"
+    neighbor, size = f"{partner.name}-neighbor", partner.size
+    own, theirs = partner.add(), range(size // 2 + 1, size // 2 + size + 1)
+    partner.insert(theirs, 0, neighbor)
+    first = partner.export(size)
+    waybill("job", "create", "--destination", neighbor, "--key", neighbor)
+    partner.wait_for(neighbor, "Completed")
+
+    yield "one answer is divided between them, and also names rows of neither"
+    put("status-1", [*own[: size // 2], *theirs[size // 2 :], *range(10 * size, 11 * size)])
+
+    yield "another fits both, and a person matches it"
+    decide("answer", "tie", put("status-2", own[size // 2 :]), "--job", first)
+
+
 def unknown_ids(partner: Partner) -> Iterator[str]:
     yield "an answer refuses ids that the file did not have"
     keys = partner.add()
@@ -456,6 +482,7 @@ STORIES: dict[str, tuple[Story, Terms]] = {
     "by-labels": (answers("L"), Terms(builder="template", manifest=BY_LABEL)),
     "selected": (selected_rows, Terms(manifest=WHOLE_FILE + readers("{key}.*"), query='find_by = ["amount"]')),
     "changed-minds": (changed_minds, Terms(manifest=WHOLE_FILE + RETURNS_BY_ROWS)),
+    "shared": (shared_folder, Terms(manifest=WHOLE_FILE + readers("*"), has_neighbor=True)),
     "unknown-ids": (unknown_ids, Terms(manifest=WHOLE_FILE + readers("{key}.*"))),
     "mentions": (mentions(""), Terms(manifest=WHOLE_FILE + JSON_READER)),
     "label-mentions": (mentions("L"), Terms(builder="template", manifest=JSON_BY_LABEL)),

@@ -44,13 +44,13 @@ reconciler = {{ every_seconds = 1, first_wait_seconds = 3600 }}
 EXEMPT = {
     "They run only after a restore.": "compare_with_earlier_files journaled_rows",
     "They are about the results of an API, and read no rows.": """add_result await_unread_results keep_reply_fields
-        commit_replies next_awaited_result find_or_add_api_part result_name add_refused_result answer_for_result
+        commit_replies next_awaited_result find_or_add_api_part result_name add_result_for_file answer_for_result
         reason_of_refused_result add_failed_import""",
     "They follow a change of a partner's settings, and read no rows.": """index_earlier_identifiers answer_ledger_question
         start_new_ledger confirm_ledgers require_ledger_confirmation has_sent_rows ledger_to_resume share_ledger_question
         take_over_ledger""",
     "They are about unreadable, packed or ambiguous answers as a whole.": """delivery_with_identifier dismiss_replaced_answers
-        end_report has_unknown_age replace_unreadable_answer dismiss_incomplete_answer""",
+        end_report has_unknown_age replace_unreadable_answer dismiss_incomplete_answer report_lost_download""",
     "They mask the names of some jobs, and read no rows.": "piece_masks mask_piece_value",
     "It looks one row up by its key.": "batch_of_sent_row",
     "It reads the last entry of an index.": "rows_changed_at",

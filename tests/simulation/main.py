@@ -20,6 +20,7 @@ from minds.life import ChangingMinds
 from mutants import MUTANTS
 from rig import WAYBILL
 from servers import ROOT, free_port, postgres, run
+from shared_account import SharedAccount
 
 LOGS = ROOT / "target/simulation"
 # The seeds that end in one of these digits live through interrupted deliveries.
@@ -28,6 +29,8 @@ INTERRUPTED = (2, 5, 7)
 ORDINARY = 4
 # In those that end in this digit, the partners change their minds.
 CHANGING = 9
+# In those that end in these two digits, two kinds of document share an account.
+SHARING = (6, 26, 46, 66, 86)
 # With tables this small, planning takes most of the time.
 QUICK = ("plan_cache_mode = force_generic_plan", "jit = off", "fsync = off")
 
@@ -50,7 +53,9 @@ def create_template(server: str) -> None:
 
 def life_of(
     seed: int, waybill: Installation, stack: ExitStack
-) -> Life | InterruptedLife | OrdinaryYear | ChangingMinds:
+) -> Life | InterruptedLife | OrdinaryYear | ChangingMinds | SharedAccount:
+    if seed % 100 in SHARING:
+        return SharedAccount(waybill, stack, seed)
     if seed % 10 == CHANGING:
         return ChangingMinds(waybill, seed)
     if seed % 10 == ORDINARY:

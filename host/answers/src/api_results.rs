@@ -3,6 +3,7 @@
 //! A route is a request, named in the manifest, that gives a result. If no result is due, a round (one poll of the
 //! destination) sends no request. A result that cannot be obtained becomes an unreadable answer, which needs attention.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -42,7 +43,13 @@ async fn fetch_all(
     let (readers, began, mut result) = (visit.readers(), Instant::now(), Ok(()));
     let pause = Duration::from_secs(readers.iter().map(|one| one.rules.every_seconds).min().unwrap_or_default());
     while let Some(awaited) = api_results::next_awaited(visit.pool, visit.round, &terms.results, pause).await? {
-        for route in &awaited.routes {
+        let mut has_other_result = false;
+        let mut routes: VecDeque<_> = awaited.routes.iter().map(|route| (route, false)).collect();
+        while let Some((route, was_absent)) = routes.pop_front() {
+            // The result that has just been stored may count all rows, so it is read before this one is missed.
+            if was_absent && has_other_result {
+                continue;
+            }
             // The reply to a commit cannot be requested again.
             if route == COMMIT {
                 let why = format!(
@@ -58,8 +65,13 @@ async fn fetch_all(
             };
             let session = &opened.insert(open).session;
             let reader = readers.iter().find(|one| one.rules.name.folder() == route).unwrap_or(visit);
-            let fetched = fetch_one(reader, terms, session, &awaited, route).await;
-            result = result.and(fetched);
+            let may_defer = !was_absent && awaited.routes.len() > 1;
+            match fetch_one(reader, terms, session, &awaited, route, may_defer).await {
+                Ok(Fetched::Stored) => has_other_result = true,
+                Ok(Fetched::Deferred) => routes.push_back((route, true)),
+                Ok(Fetched::Nothing) => {}
+                Err(error) => result = result.and(Err(error)),
+            }
             if !session.is_usable() || session.is_asked_to_wait() {
                 return result;
             }
@@ -72,55 +84,73 @@ async fn fetch_all(
     result
 }
 
+enum Fetched {
+    Stored,
+    /// The result does not exist, and is asked for again after the job's other results.
+    Deferred,
+    /// It is not ready, or has ended without any content.
+    Nothing,
+}
+
 async fn fetch_one(
     visit: &Visit<'_>,
     terms: &ApiTerms,
     session: &Session,
     awaited: &AwaitedResult,
     route: &str,
-) -> Result<(), RoundError> {
+    may_defer: bool,
+) -> Result<Fetched, RoundError> {
     let (job, is_in_time) = (awaited.job, awaited.waited_seconds < visit.rules.period_seconds);
-    let why = match download(visit, terms, session, awaited, route).await? {
+    let (downloaded, is_absent) = download(visit, terms, session, awaited, route).await?;
+    let why = match downloaded {
         Ok((content, pages)) => {
             let upload = Uuid::new_v4();
             visit.uploads.store(visit.pool, upload, &content).await?;
-            return Ok(api_results::add(visit.pool, JobId(job), route, upload, &pages).await?);
+            api_results::add(visit.pool, JobId(job), route, upload, &pages).await?;
+            return Ok(Fetched::Stored);
         }
+        Err(_) if is_absent && awaited.counts_accept_all => {
+            api_results::add_for_whole_file(visit.pool, job, route, visit.rules, None).await?;
+            return Ok(Fetched::Nothing);
+        }
+        Err(_) if is_absent && may_defer => return Ok(Fetched::Deferred),
         Err(NoResult::Failed { kept_nothing: true, words }) => {
-            return Ok(api_results::add_refusal(visit.pool, job, route, visit.rules, &words).await?);
+            api_results::add_for_whole_file(visit.pool, job, route, visit.rules, Some(&words)).await?;
+            return Ok(Fetched::Nothing);
         }
         Err(NoResult::Failed { kept_nothing: false, words }) => {
             tracing::warn!(%job, route, "the import has failed, and needs attention");
             let why = format!("{}; {ASK_THE_PARTNER}", failed_import(&words));
-            return Ok(api_results::add_missing(visit.pool, job, route, &why).await?);
+            api_results::add_missing(visit.pool, job, route, &why).await?;
+            return Ok(Fetched::Nothing);
         }
-        Err(NoResult::NotReady) if is_in_time => return Ok(()),
+        Err(NoResult::NotReady) if is_in_time => return Ok(Fetched::Nothing),
         Err(NoResult::Interrupted(why)) if is_in_time => return Err(RoundError::ApiResult { job, why }),
         Err(NoResult::NotReady) => "the result was not ready within `period_seconds`".to_owned(),
         Err(NoResult::Interrupted(why) | NoResult::Unusable(why)) => why,
     };
     tracing::warn!(%job, route, why, "the API's result needs attention");
     let why = format!("{why}; try again with `waybill answer fetch DESTINATION`, or {ASK_THE_PARTNER}");
-    Ok(api_results::add_missing(visit.pool, job, route, &why).await?)
+    api_results::add_missing(visit.pool, job, route, &why).await?;
+    Ok(Fetched::Nothing)
 }
 
-/// Returns all pages in one file, and the length of each.
+/// Returns all pages in one file with the length of each, and whether the API says that the result does not exist.
 async fn download(
     visit: &Visit<'_>,
     terms: &ApiTerms,
     session: &Session,
     awaited: &AwaitedResult,
     route: &str,
-) -> Result<Result<(SpoolFile, Vec<i64>), NoResult>, RoundError> {
+) -> Result<(Result<(SpoolFile, Vec<i64>), NoResult>, bool), RoundError> {
     // At another server, the same id would refer to a different import.
     if let Some(server) = awaited.server.as_ref().filter(|server| !visit.served.destination.sees(server)) {
-        return Ok(Err(NoResult::Unusable(format!(
-            "the file was sent to {server}, but the destination's address has changed since"
-        ))));
+        let why = format!("the file was sent to {server}, but the destination's address has changed since");
+        return Ok((Err(NoResult::Unusable(why)), false));
     }
     let mut pages = match ResultPages::open(session, terms, route, awaited.values.clone()).await {
         Ok(pages) => pages,
-        Err(none) => return Ok(Err(none)),
+        Err(none) => return Ok((Err(none), false)),
     };
     let (mut draft, mut lengths) = (visit.spool.create(u64::MAX)?, Vec::new());
     while draft.bytes() <= visit.rules.most_bytes {
@@ -129,9 +159,9 @@ async fn download(
                 draft.write(&page).await?;
                 lengths.push((page.len() as u64).cast_signed());
             }
-            Ok(None) => return Ok(Ok((draft.finish().await?, lengths))),
-            Err(none) => return Ok(Err(none)),
+            Ok(None) => return Ok((Ok((draft.finish().await?, lengths)), false)),
+            Err(none) => return Ok((Err(none), pages.is_absent())),
         }
     }
-    Ok(Err(NoResult::Unusable("the result is larger than `most_mib` under [answers] allows".to_owned())))
+    Ok((Err(NoResult::Unusable("the result is larger than `most_mib` under [answers] allows".to_owned())), false))
 }

@@ -18,6 +18,13 @@ pub(crate) enum RoundError {
     TooMany(usize),
     #[error("the answer {name:?} cannot be fetched: {error}")]
     Download { name: String, error: RemoteError },
+    #[error("the answer {0:?} is listed, but the server says that it does not exist; ask the partner to rename it")]
+    OnlyListed(String),
+    #[error(
+        "the answer {0:?} does not count until every destination that shares its folder has read it; make sure that a \
+         host serves each of them, or retire those that are no longer used"
+    )]
+    AwaitsOthers(String),
     #[error("the result of the job {job} cannot be fetched: {why}")]
     ApiResult { job: uuid::Uuid, why: String },
     #[error("an answer could not be read: {0}")]

@@ -88,6 +88,9 @@ impl AnswerFetcher {
         let Self { pool, spool, uploads, .. } = self;
         let readers = served.destination.answer_rules();
         let visit = Visit { pool, spool, uploads, served: &served, reader: 0, rules: readers.first()?, round };
+        if round.only_reads {
+            return reading::read_stored(&visit, None).await.err().map(|error| error.to_string());
+        }
         let mut memory = self.memories.take(round.destination);
         let fetched = match served.bundle.manifest.api() {
             Some(terms) => Box::pin(api_results::fetch_due(&visit, terms, &self.sessions)).await.map(|()| false),

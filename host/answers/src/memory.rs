@@ -1,4 +1,5 @@
-//! What a host caches about an answer folder between its rounds (polls). Losing this cache costs only time.
+//! What a host caches about an answer folder between its rounds (polls). Losing this cache costs time, and a
+//! downloaded file that could not be stored yet, whose loss is then reported.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,6 +9,9 @@ use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_rules::job::facts::Entry;
 use waybill_spool::SpoolFile;
+
+use crate::download::{Downloaded, Fetched};
+use crate::error::RoundError;
 
 /// On some servers, a listing needs extra requests for each file. A round then checks only this many of the latest
 /// fetched answers for changes.
@@ -33,6 +37,9 @@ impl FolderMemories {
 pub(crate) struct FolderMemory {
     /// The files that are not fetched yet, each with the time since which it has been unchanged.
     new_files: HashMap<String, (Entry, Instant)>,
+    /// Those of them that did not exist when a round wanted to download them.
+    absent_names: HashSet<String>,
+    pub unstored: Option<Downloaded>,
     old_names: Arc<HashSet<String>>,
     all_listed_at: Option<Instant>,
     /// The answer that this round stored last, with the id of its upload. The reader can use it without loading the
@@ -60,6 +67,16 @@ impl FolderMemory {
     pub fn note_new(&mut self, files: &[&Entry]) {
         self.new_files =
             files.iter().map(|&file| (file.name.clone(), (file.clone(), self.unchanged_since(file)))).collect();
+        self.absent_names.retain(|name| self.new_files.contains_key(name));
+    }
+
+    /// A listed file may be gone because the partner has renamed it. If the next listing still has it, that is an error.
+    pub fn note_absent(&mut self, name: &str) -> Result<Fetched, RoundError> {
+        if self.absent_names.insert(name.to_owned()) {
+            Ok(Fetched::Later)
+        } else {
+            Err(RoundError::OnlyListed(name.to_owned()))
+        }
     }
 
     pub fn unchanged_since(&self, file: &Entry) -> Instant {

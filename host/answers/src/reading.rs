@@ -26,6 +26,9 @@ use crate::round_session::LONGEST_ROUND;
 use crate::visit::Visit;
 use crate::{other_kinds, pages};
 
+/// It is a problem if other destinations have not read their copies of an answer after this time.
+const OTHERS_READ_WITHIN: Duration = Duration::from_mins(15);
+
 /// Reads all unread answers. If the host fails on one, the others are still read, and the first error is returned.
 /// `last_download` is an upload that is still in the spool, and so need not be loaded again.
 pub(crate) async fn read_stored(
@@ -35,8 +38,14 @@ pub(crate) async fn read_stored(
     verdicts::judge_pending(visit.pool).await?;
     let (mut result, began) = (Ok(()), Instant::now());
     for answer in reading::unread(visit.pool, visit.round, &visit.rules.digest).await? {
-        if !answer.is_rereading {
+        if answer.is_waiting {
+            if !reading::conclude(visit.pool, answer.id).await? && answer.age > OTHERS_READ_WITHIN {
+                result = result.and(Err(RoundError::AwaitsOthers(answer.name)));
+            }
+        } else if !answer.is_rereading {
             result = result.and(read_one(visit, &answer, last_download).await);
+        } else if visit.round.only_reads {
+            break;
         } else if began.elapsed() < LONGEST_ROUND {
             result = result.and(read_again(visit, &answer).await);
         } else {
@@ -113,6 +122,9 @@ async fn read_one(
             ReadingEnd::Unreadable { why } => {
                 tracing::warn!(%destination, %answer, why, "an answer is unreadable");
             }
+            ReadingEnd::Unrecognized { why } => {
+                tracing::info!(%destination, %answer, why, "a file in a shared folder is unreadable here");
+            }
         }
     }
     match (end, content) {
@@ -171,7 +183,7 @@ async fn try_readers(
         let (end, has_findings) = read_file(visit, *reading, answer, file.clone()).await?;
         let is_answer = match &end {
             ReadingEnd::Read { is_answer, .. } => Ok(*is_answer),
-            ReadingEnd::Unreadable { why } => Err(why.as_str()),
+            ReadingEnd::Unreadable { why } | ReadingEnd::Unrecognized { why } => Err(why.as_str()),
         };
         if choice.takes(&visit.rules.reader, is_answer, has_findings) {
             return Ok(Some(end));
@@ -179,11 +191,17 @@ async fn try_readers(
         last = Some((visit, end));
     }
     let Some((visit, other_kind)) = last else { return Ok(None) };
-    let why = match choice.why_unreadable() {
-        None => other_kinds::why_it_needs_attention(visit, file.clone(), &row_secret(visit).await?, None).await?,
-        why => why,
-    };
-    Ok(Some(why.map_or(other_kind, |why| ReadingEnd::Unreadable { why })))
+    let secret = row_secret(visit).await?;
+    let mention = other_kinds::why_it_needs_attention(visit, file.clone(), &secret, None);
+    Ok(Some(match choice.why_unreadable() {
+        None => mention.await?.map_or(other_kind, |why| ReadingEnd::Unreadable { why }),
+        Some(why) if !answer.is_shared => ReadingEnd::Unreadable { why },
+        // A file that this destination cannot even open may be encrypted for another one.
+        Some(why) => match can_open(visit, answer, file).await? && mention.await?.is_some() {
+            true => ReadingEnd::Unreadable { why },
+            false => ReadingEnd::Unrecognized { why },
+        },
+    }))
 }
 
 /// Runs one reader on the file. Also returns whether it reported any finding.
@@ -193,7 +211,7 @@ async fn read_file(
     answer: &UnreadAnswer,
     file: SpoolFile,
 ) -> Result<(ReadingEnd, bool), RoundError> {
-    let mut recorder = Recorder::new(visit, reading, row_secret(visit).await?, &answer.name);
+    let mut recorder = Recorder::new(visit, reading, row_secret(visit).await?, answer);
     let (sender, receiver) = mpsc::channel(WAITING_CALLS);
     let text = ConvertedText::new(visit.spool.create(visit.rules.most_bytes)?);
     let output = ReaderOutput { findings: sender, text: text.clone(), words: Arc::default() };

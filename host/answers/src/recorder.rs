@@ -16,7 +16,7 @@ use waybill_rules::answers::returns::{BankEntry, EntryKind, ReturnDoubt, ReturnM
 use waybill_rules::answers::{AnswerResult, Finding, RecordKind, Subject, TieBy};
 use waybill_source::{RowLabel, RowSecret};
 use waybill_store::StoreError;
-use waybill_store::answers::reading::{self, Reading, RecordIdentifiers, RecordedFinding};
+use waybill_store::answers::reading::{self, Reading, RecordIdentifiers, RecordedFinding, UnreadAnswer};
 
 use crate::error::RoundError;
 use crate::visit::Visit;
@@ -43,14 +43,16 @@ pub(crate) struct Recorder<'a> {
     pub named: Option<(&'a str, TieBy)>,
     /// The reader has reported something other than a skipped record.
     pub has_findings: bool,
+    /// Other destinations read the same file, and their findings are compared by the partner's identifiers.
+    is_shared: bool,
     next_number: i32,
 }
 
 impl<'a> Recorder<'a> {
-    pub fn new(visit: &'a Visit<'a>, reading: Reading, secret: RowSecret, answer_name: &'a str) -> Self {
+    pub fn new(visit: &'a Visit<'a>, reading: Reading, secret: RowSecret, answer: &'a UnreadAnswer) -> Self {
         let pattern = &visit.rules.name;
-        let named = pattern.quote_in(answer_name).zip(pattern.quotes());
-        Self { visit, reading, secret, named, has_findings: false, next_number: 0 }
+        let named = pattern.quote_in(&answer.name).zip(pattern.quotes());
+        Self { visit, reading, secret, named, has_findings: false, is_shared: answer.is_shared, next_number: 0 }
     }
 
     /// Stores findings until the reader has finished. On an error, the channel is dropped, which stops the reader.
@@ -281,7 +283,7 @@ impl<'a> Recorder<'a> {
     /// Converts a finding to the form in which it is stored, with a digest for the row or group that it names.
     fn convert(&mut self, finding: Finding) -> (RecordedFinding, RecordKind) {
         let is_warning = finding.is_warning();
-        let Finding { delivery, subject, code, result, is_notice, reason, kind } = finding;
+        let Finding { delivery, functional_group, subject, code, result, is_notice, reason, kind } = finding;
         self.has_findings |= match &kind {
             RecordKind::Entry(entry) => entry.names_row(),
             other => *other != RecordKind::Skipped,
@@ -311,8 +313,8 @@ impl<'a> Recorder<'a> {
             Subject::Group(word) => ("group", Some(self.secret.key([GROUP_MARK, word.as_str()])), Some(vec![word])),
         };
         let named = self.named.filter(|_| delivery.is_none());
-        // The key of a row that is simply accepted is not stored. Nobody needs it, and it may be personal data.
-        let is_shown = is_notice || result != AnswerResult::Accepted || kind == RecordKind::Skipped;
+        // The key of a row that is simply accepted may be personal data, so it is stored only where it is needed.
+        let is_shown = self.is_shared || is_notice || result != AnswerResult::Accepted || kind == RecordKind::Skipped;
         let recorded = RecordedFinding {
             number: 0,
             quote: delivery.or(named.map(|(word, _)| word.to_owned())),
@@ -329,6 +331,7 @@ impl<'a> Recorder<'a> {
             fitting_jobs: None,
             tied_by: None,
             why_untied: None,
+            functional_group,
         };
         (recorded, kind)
     }

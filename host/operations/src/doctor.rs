@@ -8,7 +8,7 @@ mod announcements;
 mod concerns;
 mod diagnosis;
 mod outbox;
-mod rows;
+pub(crate) mod rows;
 mod schedules;
 pub(crate) mod storage;
 

@@ -53,15 +53,41 @@ pub(super) fn samples(tests: &Path) -> Result<Vec<Sample>, RehearsalError> {
     Ok(samples)
 }
 
+/// What the readers, by their indexes, have done with the samples so far.
+#[derive(Default)]
+pub(super) struct ReadersSoFar {
+    /// A long answer takes time, so each reader gets only one.
+    read_long: BTreeSet<usize>,
+    found_single_refusal: BTreeSet<usize>,
+}
+
+impl ReadersSoFar {
+    /// Warns of each reader for which an overlooked refusal would become an acceptance, unless a sample shows that it
+    /// finds one. A host can notice a missed row best beside others that the reader has found.
+    pub fn warnings(&self, bundle: &Bundle) -> Vec<Check> {
+        let readers = bundle.manifest.answers().iter().enumerate();
+        let unproven = readers.filter(|(index, terms)| {
+            terms.accepts_by_default() && !terms.reads_returns && !self.found_single_refusal.contains(index)
+        });
+        let warning = |(_, terms): (_, &AnswerTerms)| {
+            Check::warning(format!(
+                "rows that {} does not name count as accepted, but no sample shows that its reader finds a single \
+                 refusal; add an answer that refuses exactly one row to tests/answers",
+                terms.route.as_deref().unwrap_or(terms.name.as_str())
+            ))
+        };
+        unproven.map(warning).collect()
+    }
+}
+
 /// Tests a sample with the reader that a host would give it to. `None` if the bundle has no reader.
-/// `read_long` has the readers that have read a long answer already, because that takes time.
 pub(super) async fn test(
     bundle: &Bundle,
     spool: &Spool,
     deliveries: &[Quotable],
     sample: &Sample,
     options: &Options,
-    read_long: &mut BTreeSet<usize>,
+    ReadersSoFar { read_long, found_single_refusal }: &mut ReadersSoFar,
 ) -> Result<Option<CaseReport>, RehearsalError> {
     let (began, readers) = (Instant::now(), bundle.manifest.answers());
     let bytes = std::fs::read(&sample.path).map_err(|error| failed(&sample.path, error))?;
@@ -84,6 +110,13 @@ pub(super) async fn test(
         }
     }
     let Some((runner, whole, mut calls)) = last else { return Ok(None) };
+    if let Read::Findings(found) = &whole {
+        let names_row = |one: &&Finding| {
+            matches!(one.subject, Subject::Row(_) | Subject::Line(_) | Subject::Position { .. } | Subject::Group(_))
+        };
+        let refusals = found.iter().filter(names_row).filter(|one| one.result == AnswerResult::Refused).count();
+        found_single_refusal.extend((refusals == 1).then_some(runner.reader));
+    }
     let mut long = None;
     if let Read::Findings(found) = &whole
         && runner.terms.reader.builtin().is_none()

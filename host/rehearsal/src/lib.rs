@@ -214,15 +214,19 @@ async fn rehearse_bundle(
     for case in &loaded.cases {
         reports.push(rehearse_case(&loaded, case, &sessions, options).await?);
     }
+    let mut readers = answers::ReadersSoFar::default();
     if !loaded.bundle.manifest.answers().is_empty() && !loaded.samples.is_empty() {
         let mut deliveries = Vec::new();
         for case in &loaded.cases {
             deliveries.extend(ties::of_case(&loaded.runner(case.clone())?).await);
         }
-        let (spool, mut read_long) = (loaded.spool()?, BTreeSet::new());
+        let spool = loaded.spool()?;
         for sample in &loaded.samples {
-            reports.extend(answers::test(&loaded.bundle, &spool, &deliveries, sample, options, &mut read_long).await?);
+            reports.extend(answers::test(&loaded.bundle, &spool, &deliveries, sample, options, &mut readers).await?);
         }
+    }
+    if let Some(last) = reports.last_mut().filter(|_| options.only.is_none()) {
+        last.checks.extend(readers.warnings(&loaded.bundle));
     }
     Ok(loaded.report(reports, began))
 }

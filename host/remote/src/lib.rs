@@ -33,6 +33,7 @@ mod login;
 mod names;
 mod objects;
 mod observe;
+mod partner_files;
 mod reader;
 pub mod recorded;
 mod result_pages;
@@ -61,6 +62,7 @@ pub use linked_file::LinkedFile;
 pub use login::cache::SessionCache;
 pub use login::limiter::{LoginLimiter, LoginTurn, LoginTurns};
 pub use names::{AuxiliaryName, Names};
+pub use partner_files::{list_answers, locate};
 pub use reader::Reader;
 pub use result_pages::{NoResult, ResultPages};
 pub use session::Session;
@@ -73,7 +75,7 @@ pub use transport::recipe::{
     DigestAlgorithm, Recipe, SIGNED_TEXTS_FOLLOW, SigningError, SigningMode, SigningPlugin, SigningStep, TextEncoding,
     UnsignedRequest,
 };
-pub use transport::server_facts::ServerFacts;
+pub use transport::server_facts::{REDIRECT, ServerFacts};
 pub use transport::settings::{SettingsError, keys_of};
 pub use transports::transport_keys;
 pub use writer::{SentFile, WriteOutcome, Writer, WriterParts, WriterTimes};

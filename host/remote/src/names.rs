@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use waybill_rules::dated_folders::varies_twice;
 use waybill_rules::job::contract::{Acknowledgment, Auxiliary, Contract};
 use waybill_rules::job::names::{NameError, NamePattern, Parts, check_name, fold_name};
 
@@ -115,11 +116,18 @@ impl Names {
         self.acknowledgments.iter().any(|pattern| pattern.matches(name, self.parts()))
     }
 
-    /// The folders of the partner's acknowledgments. The set is empty if the contract has no acknowledgment.
+    /// The folders of the partner's acknowledgments, in which one level may have a `*`. The set is empty if the contract
+    /// has no acknowledgment.
     pub fn acknowledgment_folders(&self) -> Result<BTreeSet<String>, NameError> {
         let folders = self.acknowledgments.iter().map(|pattern| pattern.folder(self.parts()));
         folders
-            .map(|folder| if folder.is_empty() { Ok(String::new()) } else { folder.mint(Parts::default()) })
+            .map(|folder| match folder.mint(Parts::default()) {
+                _ if folder.is_empty() => Ok(String::new()),
+                Err(NameError::NotOneName { pattern }) if !varies_twice(&pattern) => {
+                    check_name(&pattern).map(|()| pattern)
+                }
+                minted => minted,
+            })
             .collect()
     }
 
@@ -231,7 +239,8 @@ mod tests {
         assert_eq!(lie("{final}.ok").as_deref(), Some("in"), "beside the file, in its folder");
         assert_eq!(lie("answers/{final.name}.txt").as_deref(), Some("answers"));
         assert_eq!(lie("{key}.ack").as_deref(), Some(""));
-        assert_eq!(lie("answers/*/{key}.txt"), None, "no one folder");
+        assert_eq!(lie("answers/*/{key}.txt").as_deref(), Some("answers/*"));
+        assert_eq!(lie("answers/*/*/{key}.txt"), None, "only one level may vary");
         let two = "{final}.ok'\nrefuse_name = 'refused/{final.name}";
         assert_eq!(lie(two).as_deref(), Some("in and refused"), "a refusal elsewhere");
         assert_eq!(lie(&two.replace("refused/", "in/no-")).as_deref(), Some("in"), "one folder is listed once");

@@ -4,13 +4,16 @@ use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use time::OffsetDateTime;
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 use waybill_rules::job::facts::{Entry, Found};
 
 use crate::error::RemoteError;
 use crate::gate::quoted;
 use crate::linked_file::LinkedFile;
 use crate::names::Names;
+use crate::partner_files::{RecentFolders, list_in};
 use crate::session::Session;
 use crate::transport::api::{ApiReply, ApiRequest, Call};
 
@@ -143,6 +146,10 @@ impl Reader {
         let Some(route) = transport.routes().and_then(|routes| routes.look.get(route)) else {
             return Err(RemoteError::forbidden(format!("{} is not a route under [api.look]", quoted(route))));
         };
+        // With its arguments, a plugin could turn a POST into a request that changes something.
+        if route.method() == "POST" {
+            return Err(RemoteError::forbidden("only the host may send a POST under [api.look], to fetch a result"));
+        }
         if !request.body.is_empty() {
             return Err(RemoteError::forbidden("a request under [api.look] cannot have a body"));
         }
@@ -159,11 +166,16 @@ impl Reader {
         self.unless_stopped(self.session.read(name, 0, most)).await
     }
 
-    /// For the host: lists at most `most` files in a folder whose names match an acknowledgment's pattern.
+    /// For the host: lists at most `most` files in a folder whose names match an acknowledgment's pattern. If a level of
+    /// the folder has a `*`, the folders that are dated before the attempt are left out.
     pub async fn acknowledgments(&self, folder: &str, most: u32) -> Result<Vec<String>, RemoteError> {
         let names = Arc::clone(&self.names);
         let wanted = move |name: &str| names.is_acknowledgment(name);
-        let listed = self.unless_stopped(self.session.list(folder, "", most as usize, wanted)).await?;
+        // Every listing of an attempt must cover the same old folders, or an old acknowledgment could seem new.
+        let began = Uuid::try_parse(&self.names.attempt).ok().and_then(|attempt| attempt.get_timestamp());
+        let since = began.and_then(|began| OffsetDateTime::from_unix_timestamp(began.to_unix().0.cast_signed()).ok());
+        let folders = (folder, RecentFolders { since, or_changed: false });
+        let listed = self.unless_stopped(list_in(&self.session, folders, "", most as usize, wanted)).await?;
         // A folder is no acknowledgment. A server that reports no file types lists files as "unknown".
         let files = listed.into_iter().filter(|entry| matches!(entry.kind.as_str(), "file" | "unknown"));
         Ok(files.map(|entry| entry.name).collect())

@@ -45,6 +45,8 @@ pub struct ResultPages<'a> {
     values: ReplyFields,
     /// An earlier route has said that the result is complete.
     is_ready: bool,
+    /// The route has answered that it has no such result.
+    is_absent: bool,
     /// The cursor or the address of the next page.
     next: Option<String>,
     /// The digests of the pages so far.
@@ -78,6 +80,7 @@ impl<'a> ResultPages<'a> {
             route,
             values,
             is_ready,
+            is_absent: false,
             next: None,
             seen: HashSet::new(),
             items: 0,
@@ -96,10 +99,16 @@ impl<'a> ResultPages<'a> {
             self.has_ended = true;
             return Ok(Some(Vec::new()));
         }
+        self.is_absent = is_first && matches!(reply.status, 404 | 410) && !route.waiting.contains(&reply.status);
         let fields = FieldReader::new(&reply);
         require_ready(self.terms, route, &reply, &fields)?;
         let is_empty = self.turn(&reply, &fields).map_err(|what| unusable(route, &what))?;
         Ok((is_first || !(is_empty && self.has_ended)).then_some(reply.body))
+    }
+
+    /// True if [`Self::next_page`] has failed because the result does not exist, as with the error report of a clean import.
+    pub const fn is_absent(&self) -> bool {
+        self.is_absent
     }
 
     fn has(&self, placeholder: &str) -> bool {

@@ -136,11 +136,6 @@ const INSERT: &[(&str, &[Role], &str)] = &[
     ("row_files", &[Worker], "upload_id batch_id positions"),
     ("file_references", &[Worker], "destination_id sha256 reference"),
     (
-        "answers",
-        &[Worker],
-        "id tenant_id destination_id name listed_bytes listed_modified listed_at upload_id bytes sha256",
-    ),
-    (
         "export_jobs",
         &[Api],
         "id tenant_id status version destination_id scope not_before priority delivery_key replaces_job_id created_by
@@ -191,7 +186,7 @@ const INSERT: &[(&str, &[Role], &str)] = &[
 ];
 
 const UPDATE: &[(&str, &[Role], &str)] = &[
-    ("answers", &[Worker], "upload_id bytes sha256 text_upload_id"),
+    ("answers", &[Worker], "text_upload_id"),
     ("answer_folders", &[Worker], "listed_at problem problem_since token expires_at due_at"),
     ("uploads", &[Api, Worker, Corrector], "chunks bytes sha256 review_at"),
     ("uploads", &[Api], "name folded_name named_at"),

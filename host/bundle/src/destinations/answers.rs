@@ -2,7 +2,8 @@
 
 use std::num::NonZeroUsize;
 
-use waybill_remote::SecretRef;
+use waybill_remote::{Account, SecretRef};
+use waybill_rules::answers::x12::functional_group_in;
 use waybill_rules::answers::{AnswerRules, TieBy};
 use waybill_rules::rows::RowRules;
 
@@ -63,6 +64,17 @@ pub(super) fn rules(
     Ok(all)
 }
 
+/// Returns the value for [`AnswerRules::root`].
+pub(super) fn root_of(account: &Account) -> String {
+    let facts = account.facts();
+    let server = match (&facts.address, &facts.server_as_written) {
+        (Some(address), Some(written)) => address.replace(written, &facts.server),
+        (address, _) => address.clone().unwrap_or_default(),
+    };
+    let folders = facts.folder.split('/').filter(|part| !["", "."].contains(part));
+    folders.fold(server + "/", |root, folder| root + folder + "/")
+}
+
 fn of_reader(
     (index, terms): (usize, &AnswerTerms),
     written: &WrittenDestination,
@@ -94,8 +106,15 @@ fn of_reader(
         .map_err(|error| at.fault(&[], format!("its digest could not be computed: {error}")))?;
     let earlier = shared.manifest.answers().iter().take(index);
     let twins = earlier.filter(|other| other.reader.file == terms.reader.file && other.name == terms.name);
+    let template = written.settings.get("template").or_else(|| shared.manifest.options.get("template"));
+    let has_one_template = terms.reads_x12() && shared.manifest.members().is_empty();
+    let of_template = template.filter(|_| has_one_template).and_then(|text| functional_group_in(text));
+    let result = shared.manifest.api().zip(terms.route.as_deref()).filter(|_| terms.accepts_by_default());
     Ok(AnswerRules {
         name: terms.name.clone(),
+        root: None,
+        unchanged_seconds: terms.unchanged_seconds,
+        functional_group: terms.functional_group.clone().or_else(|| of_template.map(str::to_owned)),
         period_seconds: terms.period_seconds,
         every_seconds: terms.every_seconds,
         keep_seconds: terms.keep_seconds,
@@ -103,6 +122,7 @@ fn of_reader(
         tie_by: terms.ways_to_tie().to_vec(),
         query,
         accepts_unnamed_rows: terms.accepts_unnamed_rows,
+        finished_values: result.map(|(api, route)| api.several_finished_values(route)).unwrap_or_default(),
         quotes_labels: terms.quotes_labels,
         reads_returns: terms.reads_returns,
         reader: terms.reader_name().to_owned(),

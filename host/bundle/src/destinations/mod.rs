@@ -169,11 +169,14 @@ fn destination(
     rules.in_order |= rules.serial.is_some() && shared.manifest.pieces().is_none();
     let mut rows = row_keys::read(&one, shared.manifest, &mut rules, at)?;
     pieces::apply(shared.manifest, &rules, keeping, one.rules.counting(), &mut rows, at)?;
-    let answers = answers::rules(&one, shared, &rows, rules.serial.is_some(), at)?;
+    let mut answers = answers::rules(&one, shared, &rows, rules.serial.is_some(), at)?;
     let decryption_key = answers::decryption_key(&one, shared, at)?;
     let counting = one.rules.counting();
     let time_zone = one.time_zone.clone().map(String::from);
     let account = transport.read(at, shared.directory, shared.manifest)?;
+    for reader in answers.iter_mut().filter(|_| shared.manifest.api().is_none()) {
+        reader.root = Some(answers::root_of(&account));
+    }
     let unfiltered_queries =
         one.queries.iter().filter(|(_, query)| query.all_rows).map(|(name, _)| name.clone()).collect();
     let dialects = one.queries.iter().map(|(name, query)| (name.clone(), query.dialect())).collect();

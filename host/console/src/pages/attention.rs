@@ -138,7 +138,7 @@ fn page_of(visit: &Visit<'_>, about: About<'_>) -> String {
 fn tab_of(kind: &AttentionKind) -> &'static str {
     match kind {
         AttentionKind::ScheduleStuck => "schedule",
-        AttentionKind::AnswersNotFetched | AttentionKind::AnswerOverdue => "answers",
+        AttentionKind::AnswersNotFetched | AttentionKind::OtherFilesTaken | AttentionKind::AnswerOverdue => "answers",
         AttentionKind::SerialHeld
         | AttentionKind::StandingOrderHeld
         | AttentionKind::NeedsAttention

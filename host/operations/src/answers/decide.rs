@@ -76,7 +76,10 @@ async fn match_to_job(pool: &Pool, request: TieRequest<'_>) -> Result<(Uuid, Str
             "NotInFile",
             "That job's file never paid this row: the partner refused it there, and accepted it in a later file. Match the return to that later job. If the bank says that it only books the earlier refusal, dismiss the answer.",
         ),
-        TieOutcome::OtherDestination => ("OtherDestination", "The job goes to another destination."),
+        TieOutcome::OtherDestination => (
+            "OtherDestination",
+            "The job goes to another destination, which has not read this part or has matched it already.",
+        ),
         TieOutcome::NotSentBefore => {
             ("NotSentBefore", "The partner cannot have had that job's file when this answer was first seen.")
         }

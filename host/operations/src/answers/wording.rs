@@ -16,7 +16,9 @@ pub fn state_in_words(answer: &FetchedAnswer) -> String {
     let own = match (answer.state, answer.untied_parts, answer.part_count) {
         (AnswerState::Reading, ..) => "The answer is being read.".to_owned(),
         (AnswerState::OtherKind, ..) if answer.bytes.is_none() => "The answer was not fetched.".to_owned(),
-        (AnswerState::OtherKind, ..) => "This file is not an answer, but another kind of message.".to_owned(),
+        (AnswerState::OtherKind, ..) => {
+            "This file is not an answer for this destination, but another kind of message.".to_owned()
+        }
         (AnswerState::Unreadable, ..) if answer.is_failed_import() => {
             sentence(answer.problem.as_deref().unwrap_or_default())
         }
@@ -32,7 +34,7 @@ pub fn state_in_words(answer: &FetchedAnswer) -> String {
                 counted(answer.odd_records, "record")
             )
         }
-        (AnswerState::Read, _, 0) => "The answer does not mention any delivery.".to_owned(),
+        (AnswerState::Read, _, 0) => "The answer does not mention any delivery of this destination.".to_owned(),
         (AnswerState::Read, 0, 1) => "The answer is matched to a job.".to_owned(),
         (AnswerState::Read, 0, all) => format!("All {} parts of the answer are matched to jobs.", grouped(all)),
         (AnswerState::Read, _, 1) => "The answer is not matched to any job.".to_owned(),
@@ -107,8 +109,8 @@ fn why_untied(part: &AnswerPart) -> String {
     match part.why_untied {
         Some(WhyUntied::FitsSeveral) if part.fitting_jobs.len() == 1 => {
             format!(
-                "This could match {jobs}, but that job replaces a file in which the same row numbers or labels \
-                 meant other rows."
+                "This could match {jobs}, but it also fits another file: one of another destination that reads this \
+                 folder, or one that this job replaces, in which the same row numbers or labels meant other rows."
             )
         }
         Some(WhyUntied::FitsSeveral) => format!("This could match several jobs: {jobs}."),
@@ -150,7 +152,10 @@ fn why_untied(part: &AnswerPart) -> String {
              reason, have the reader report them as accepted."
         ),
         Some(WhyUntied::NamesNothing) => "This part does not name a delivery.".to_owned(),
-        Some(WhyUntied::FitsNone) | None => "This matches no file that was sent before the answer arrived.".to_owned(),
+        Some(WhyUntied::FitsNone) | None => {
+            let of_group = part.functional_group.as_ref().map(|group| format!(" of the functional group {group}"));
+            format!("This matches no file{} that was sent before the answer arrived.", of_group.unwrap_or_default())
+        }
     }
 }
 

@@ -9,6 +9,10 @@ use waybill_store::rows::owed::RowNote;
 use super::diagnosis::{Diagnosis, check_at};
 use crate::owed::kinds;
 
+pub(crate) const MOVE_THE_FAILURES: &str = "After each of these states, the rows that the result does not name count \
+    as accepted. If one of them can mean that the import ended early, move it from `ready_values` to `refused_values` \
+    in partner.toml.";
+
 fn finding(RowNote { check, destination_name, detail, .. }: &RowNote) -> String {
     match check {
         AttentionKind::RowsToFollow => format!("{destination_name}: owed rows{}", crate::titles::of_query(detail)),
@@ -38,6 +42,7 @@ pub(super) fn notes(found: &[RowNote]) -> Vec<Diagnosis> {
              know, keep returning the row with a column that marks it as deleted. Otherwise snooze this note.",
         ),
         (AttentionKind::NoBalance, RAISE_THE_BALANCE),
+        (AttentionKind::SeveralFinishedValues, MOVE_THE_FAILURES),
     ]);
     // A note gets a check even if its kind is not expected here.
     for note in found {

@@ -108,6 +108,15 @@ fn of_concern(kind: &AttentionKind) -> Option<Texts> {
             advice: "You may miss a refusal while answers cannot be fetched. Fix the cause, then run `waybill answer \
                      fetch DESTINATION`.",
         },
+        AttentionKind::OtherFilesTaken => Texts {
+            badge: "Other files taken",
+            headline: "Fetching answers removes other files from a partner's folder",
+            meaning: "The server removes each file once it is read, and some were not answers. Another program may be \
+                      waiting for them.",
+            advice: "The server removed files from these folders when Waybill read them, and they were not answers. \
+                     Find them with `waybill answer list`, and save them with `waybill answer download`. Then narrow \
+                     `name` under [answers] in partner.toml, or snooze this if nobody needs such files.",
+        },
         AttentionKind::AnswerOverdue => Texts {
             badge: "Answer is overdue",
             headline: "A partner's answer is overdue",

@@ -3,19 +3,37 @@
 use time::OffsetDateTime;
 use waybill_bundle::AnswerTerms;
 use waybill_plugin::{AnswerKeys, Destination};
-use waybill_remote::{Finding, FindingStatus, Session};
+use waybill_remote::{Finding, FindingStatus, REDIRECT, Session, list_answers};
 use waybill_rules::answers::AnswerPattern;
 
+use crate::doctor::rows::MOVE_THE_FAILURES;
 use crate::words::counted;
 
 /// The most answers that are counted.
 const MOST_COUNTED: usize = 1000;
 
-/// Lists each reader's folder. No answer is read, because a server may allow only one download.
+/// Lists each reader's folder. No answer is read, because a server may allow only one download. For an API, it notes
+/// what puts its replies in doubt.
 pub(super) async fn folders(session: &Session, destination: &Destination) -> Vec<Finding> {
     let mut findings = Vec::new();
     for rules in destination.answer_rules().iter().filter(|_| !session.capabilities().is_api) {
         findings.push(folder(session, &rules.name).await);
+    }
+    let note =
+        |about: &str, sentence| Finding { about: about.to_owned(), stands: FindingStatus::Noted, sentence, next: None };
+    for rules in destination.answer_rules().iter().filter(|rules| !rules.finished_values.is_empty()) {
+        let values = rules.finished_values.join(", ");
+        findings.push(note(
+            "answers",
+            format!("several states mean that an import has finished: {values}. {MOVE_THE_FAILURES}"),
+        ));
+    }
+    if let Some(target) = session.server().extensions.get(REDIRECT).filter(|_| session.capabilities().is_api) {
+        let sentence = format!(
+            "the server redirects its address to {target}, and redirects are never followed; if the API has moved, \
+             correct `url` in destinations.toml"
+        );
+        findings.push(note("url", sentence));
     }
     without_repeats(findings)
 }
@@ -28,11 +46,11 @@ fn without_repeats(mut findings: Vec<Finding>) -> Vec<Finding> {
 }
 
 async fn folder(session: &Session, pattern: &AnswerPattern) -> Finding {
-    let (own, folder) = (pattern.clone(), pattern.folder());
-    let listed = session.list(folder, pattern.prefix(), MOST_COUNTED, move |name| own.matches(name)).await;
+    let folder = pattern.folder();
+    let listed = list_answers(session, pattern, Some(OffsetDateTime::now_utc()), MOST_COUNTED, |_| true).await;
     let (stands, sentence) = match listed {
         Ok(files) => {
-            let more = if files.len() < MOST_COUNTED { "" } else { "at least " };
+            let more = if files.len() < MOST_COUNTED && !folder.contains('*') { "" } else { "at least " };
             let count = counted(files.len() as u64, "file");
             (
                 FindingStatus::Agrees,

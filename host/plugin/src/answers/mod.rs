@@ -137,7 +137,8 @@ impl Bundle {
         state.reading = Some(Reading::new(content.clone(), meanings, output.clone(), Arc::clone(&record), is_redacted));
         state.input = Some(content.clone());
         let seconds = terms.read_seconds;
-        let (world, name, options) = (Arc::clone(&reader.world), name.to_owned(), reader_settings(&terms.options));
+        let (world, name, options) =
+            (Arc::clone(&reader.world), name.to_owned(), reader_settings(&terms.reader_options()));
         let called =
             run(self.store(state), Bounds { timeout, limit: "read_seconds", stop: None }, |mut store| async move {
                 let outcome = world.read_answer(&mut store, &name, &options).await;

@@ -173,6 +173,7 @@ impl Bundle {
                 )
             })
             .chain(self.prepared.warnings.iter().cloned())
+            .chain(manifest.unreadable_acknowledgments())
             .chain(self.destinations.iter().filter_map(|one| check_name(self, one).ok()?).collect::<BTreeSet<_>>())
             .collect()
     }

@@ -18,6 +18,8 @@ pub(crate) struct Meanings {
     /// The refusals that this reader finds are a bank's returns. Only a result code can then show that a record refuses
     /// nothing.
     pub reads_returns: bool,
+    /// The reader puts an X12 functional group before a delivery's number.
+    pub names_functional_groups: bool,
 }
 
 impl Meanings {
@@ -52,7 +54,12 @@ impl Meanings {
     }
 
     pub fn with_terms(self, terms: &AnswerTerms) -> Self {
-        Self { notices: terms.notices.clone(), reads_returns: terms.reads_returns, ..self }
+        Self {
+            notices: terms.notices.clone(),
+            reads_returns: terms.reads_returns,
+            names_functional_groups: terms.reads_x12(),
+            ..self
+        }
     }
 
     /// The meaning of a result code that is listed explicitly, and not only through `*`.

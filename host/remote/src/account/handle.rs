@@ -41,9 +41,12 @@ impl Account {
     /// An account at an endpoint that is reached with these options.
     pub fn at(endpoint: &Endpoint, access: Access) -> Self {
         Self::new(match endpoint.clone() {
-            Endpoint::Sftp(endpoint) => {
-                Arc::new(SftpAccount { endpoint, access, password_methods: PasswordMethods::default() })
-            }
+            Endpoint::Sftp(endpoint) => Arc::new(SftpAccount {
+                endpoint,
+                access,
+                password_methods: PasswordMethods::default(),
+                file_mode: None,
+            }),
             Endpoint::Directory(endpoint) => Arc::new(endpoint),
             Endpoint::Objects(endpoint) => Arc::new(BucketAccount { endpoint, access, part_size: PartSize::default() }),
         })

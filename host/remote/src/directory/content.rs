@@ -83,7 +83,7 @@ impl Inner {
             .step("creating a file", self.limits.request, move |inner| {
                 let (folder, last) = inner.root().folder_of(&name, FolderAccess::ListOrChange)?;
                 let how = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-                let file = openat(&folder, last, how, FILE_MODE).map_err(classify)?;
+                let file = openat(&folder, &*last, how, FILE_MODE).map_err(classify)?;
                 Ok((Arc::new(File::from(file)), folder))
             })
             .await;
@@ -139,7 +139,7 @@ impl Inner {
     fn open_to_read(&self, name: &str) -> Result<File, RemoteError> {
         let (folder, last) = self.root().folder_of(name, FolderAccess::Traverse)?;
         let how = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
-        let file = openat(&folder, last, how, Mode::empty()).map_err(classify)?;
+        let file = openat(&folder, &*last, how, Mode::empty()).map_err(classify)?;
         if kind(fstat(&file).map_err(classify)?.st_mode) != "file" {
             return Err(RemoteError::refused(Refusal::Other, "it is not a regular file"));
         }

@@ -4,6 +4,7 @@
 //! resolved here, and the calls that use it follow no link either. So a link that somebody plants below the directory
 //! is never followed, whenever it appears.
 
+use std::borrow::Cow;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
@@ -12,6 +13,7 @@ use rustix::io::Errno;
 
 use super::errno::classify;
 use crate::error::RemoteError;
+use crate::transport::readable::on_the_wire;
 
 /// The destination's directory, held open.
 #[derive(Debug)]
@@ -71,7 +73,7 @@ impl RootDirectory {
         let Some(marker) = &self.marker else { return Ok(()) };
         let found = self
             .folder_of(marker, FolderAccess::Traverse)
-            .and_then(|(folder, last)| statat(&folder, last, AtFlags::SYMLINK_NOFOLLOW).map_err(classify));
+            .and_then(|(folder, last)| statat(&folder, &*last, AtFlags::SYMLINK_NOFOLLOW).map_err(classify));
         match found {
             Ok(_) => Ok(()),
             Err(refusal) if refusal.says_absent() => Err(format!(
@@ -82,14 +84,19 @@ impl RootDirectory {
     }
 
     /// Opens the folder of a name, and returns it with the last part of the name.
-    pub(super) fn folder_of<'a>(&self, name: &'a str, access: FolderAccess) -> Result<(OwnedFd, &'a str), RemoteError> {
+    pub(super) fn folder_of<'a>(
+        &self,
+        name: &'a str,
+        access: FolderAccess,
+    ) -> Result<(OwnedFd, Cow<'a, [u8]>), RemoteError> {
         let (folder, last) = match name.rsplit_once('/') {
             None => (".", name),
             // A leading `/` or `./` is not a valid way to name a file in the directory itself.
             Some(("" | ".", _)) => return Err(invalid(name)),
             Some(split) => split,
         };
-        if !is_plain(last) {
+        let last = on_the_wire(last);
+        if !is_plain(&String::from_utf8_lossy(&last)) {
             return Err(invalid(name));
         }
         Ok((self.folder(folder, access)?, last))
@@ -166,7 +173,7 @@ mod tests {
         let root = RootDirectory::open(&inside, None).unwrap();
         for access in [FolderAccess::Traverse, FolderAccess::ListOrChange] {
             for (name, last) in [("k.csv", "k.csv"), ("in/k.csv", "k.csv"), ("in/deep/k.csv", "k.csv")] {
-                assert_eq!(root.folder_of(name, access).unwrap().1, last);
+                assert_eq!(*root.folder_of(name, access).unwrap().1, *last.as_bytes());
             }
             for name in ["", ".", "..", "../k.csv", "/k.csv", "in/../../k.csv", "in//k.csv", "in/", "./k.csv", "a\0b"] {
                 assert!(matches!(root.folder_of(name, access), Err(RemoteError::Invalid { .. })), "{name}");

@@ -38,7 +38,7 @@ pub(super) struct DirectoryTransport {
     limiter: DirectoryLimiter,
 }
 
-type NameInFolder<'a> = (&'a OwnedFd, &'a str);
+type NameInFolder<'a> = (&'a OwnedFd, &'a [u8]);
 
 #[async_trait]
 impl Transport for Session {
@@ -116,7 +116,7 @@ impl Transport for Session {
         let name = name.to_owned();
         self.request_blocking("a removal", move |inner| {
             let (folder, last) = inner.transport.root.folder_of(&name, FolderAccess::ListOrChange)?;
-            unlinkat(&folder, last, AtFlags::empty()).map_err(classify)?;
+            unlinkat(&folder, &*last, AtFlags::empty()).map_err(classify)?;
             sync_folder(&folder)
         })
         .await
@@ -126,7 +126,7 @@ impl Transport for Session {
         let name = name.to_owned();
         self.request_blocking("making a directory", move |inner| {
             let (folder, last) = inner.transport.root.folder_of(&name, FolderAccess::ListOrChange)?;
-            mkdirat(&folder, last, FOLDER_MODE).map_err(classify)?;
+            mkdirat(&folder, &*last, FOLDER_MODE).map_err(classify)?;
             sync_folder(&folder)
         })
         .await
@@ -211,7 +211,7 @@ impl Session {
         self.request_blocking(what, move |inner| {
             let (source, from) = inner.transport.root.folder_of(&from, FolderAccess::ListOrChange)?;
             let (target, to) = inner.transport.root.folder_of(&to, FolderAccess::ListOrChange)?;
-            request([(&source, from), (&target, to)]).map_err(classify)?;
+            request([(&source, &from), (&target, &to)]).map_err(classify)?;
             // The new name is flushed first, so that a power cut in between leaves both names rather than neither.
             sync_folder(&target)?;
             sync_folder(&source)
@@ -279,7 +279,7 @@ impl Inner {
             .transport
             .root
             .folder_of(name, FolderAccess::Traverse)
-            .and_then(|(folder, last)| statat(&folder, last, AtFlags::SYMLINK_NOFOLLOW).map_err(classify));
+            .and_then(|(folder, last)| statat(&folder, &*last, AtFlags::SYMLINK_NOFOLLOW).map_err(classify));
         match stat {
             // The share may have been unmounted since the request began, and then the absence proves nothing.
             Err(refusal) if refusal.says_absent() => match self.transport.root.verify() {

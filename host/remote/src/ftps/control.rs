@@ -6,7 +6,7 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, AsyncWrit
 
 use super::reply::Reply;
 use crate::transport::dial::ByteStream;
-use crate::transport::readable::excerpt;
+use crate::transport::readable::{excerpt, on_the_wire};
 
 /// A line of a reply or of a listing has at most a path and a few facts.
 const LONGEST_LINE: u64 = 8 * 1024;
@@ -31,11 +31,12 @@ impl Control {
 
     /// Sends a command, and returns its first reply. `argument` may be empty.
     pub(super) async fn exchange(&mut self, command: &str, argument: &str) -> io::Result<Reply> {
-        if argument.contains(['\r', '\n', '\0']) {
+        let argument = on_the_wire(argument);
+        if argument.iter().any(|byte| b"\r\n\0".contains(byte)) {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "an argument has a line break"));
         }
         let blank = if argument.is_empty() { "" } else { " " };
-        self.0.write_all(format!("{command}{blank}{argument}\r\n").as_bytes()).await?;
+        self.0.write_all(&[command.as_bytes(), blank.as_bytes(), &argument, b"\r\n"].concat()).await?;
         self.0.flush().await?;
         self.reply().await
     }

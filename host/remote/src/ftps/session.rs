@@ -22,6 +22,7 @@ use crate::transport::connection_state::ConnectionState;
 use crate::transport::limits::SessionLimits;
 use crate::transport::new_file::NewFile;
 use crate::transport::open_session::{OpenSession, found};
+use crate::transport::readable::on_the_wire;
 use crate::transport::requests::{NameFilter, Transport};
 
 /// A read that has all its bytes goes on for this many more, because letting a transfer finish is gentler than aborting
@@ -227,8 +228,10 @@ impl Transport for Session {
 }
 
 fn checked(name: &str) -> Result<String, RemoteError> {
-    waybill_rules::job::names::check_name(name).map_err(|error| RemoteError::Invalid { why: error.to_string() })?;
-    if !is_sendable(name) {
+    let sent = on_the_wire(name);
+    let sent = String::from_utf8_lossy(&sent);
+    waybill_rules::job::names::check_name(&sent).map_err(|error| RemoteError::Invalid { why: error.to_string() })?;
+    if !is_sendable(&sent) {
         return Err(RemoteError::Invalid { why: format!("FTP cannot send {name:?}, because it ends with a space") });
     }
     Ok(name.to_owned())

@@ -25,6 +25,8 @@ pub(super) struct ApiAccount {
     pub ca_file: Option<PathBuf>,
     pub proxy: Option<Proxy>,
     pub presigned_origins: Vec<StoreAddress>,
+    /// The API may name addresses at these origins too, and they get our credentials.
+    pub credential_origins: Vec<StoreAddress>,
     /// `None` until the manifest has been joined with the account.
     pub routes: Option<Arc<ApiTerms>>,
     pub signing: AccountSigning,

@@ -184,6 +184,7 @@ async fn receive(response: Response<Incoming>, within: Duration, most_bytes: usi
     body.truncate(most_bytes);
     let headers = head.headers.iter().filter(|(name, _)| !PRIVATE_HEADERS.contains(&name.as_str()));
     ApiReply {
+        is_token_renewed: false,
         status: head.status.as_u16(),
         headers: headers
             .map(|(name, value)| (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned()))

@@ -80,6 +80,8 @@ enum Token {
     Valid {
         token: String,
         renew_at: Instant,
+        /// The API has answered a request with it, and not with a 401.
+        has_worked: bool,
     },
     /// The server has replaced our refresh token. It is not sent again, because a server may take that for theft.
     Rotated,
@@ -112,14 +114,24 @@ impl Credentials {
         })
     }
 
-    /// Forgets a token that the API has refused, unless another session has renewed it meanwhile.
-    pub(super) async fn discard(&self, refused: &Header) {
-        if let Self::Issued(issuer) = self {
-            let mut current = issuer.current.lock().await;
-            if matches!(&*current, Token::Valid { token, .. } if refused.secrets.contains(token)) {
-                *current = Token::Missing;
+    /// Notes whether the API has taken the token in `sent`, and forgets one that it has refused. If that token had worked
+    /// before, it has only ended early, and a new one is requested at once.
+    pub(super) async fn note_reply(&self, sent: &Header, reply: &mut ApiReply) {
+        let Self::Issued(issuer) = self else { return };
+        let mut current = issuer.current.lock().await;
+        let has_ended_early = match &mut *current {
+            Token::Valid { token, has_worked, .. } if sent.secrets.contains(token) => {
+                if reply.status != 401 {
+                    *has_worked = true;
+                    return;
+                }
+                matches!(std::mem::take(&mut *current), Token::Valid { has_worked: true, .. })
             }
-        }
+            // Another session has replaced the token meanwhile.
+            Token::Valid { .. } | Token::Missing | Token::Rotated => reply.status == 401,
+        };
+        drop(current);
+        reply.is_token_renewed = has_ended_early && issuer.token().await.is_ok();
     }
 
     /// The header for the next request. An error means that this request has not been sent.
@@ -242,7 +254,7 @@ impl Issuer {
     async fn token(&self) -> Result<String, NoReply> {
         let mut current = self.current.lock().await;
         match &*current {
-            Token::Valid { token, renew_at } if Instant::now() < *renew_at => return Ok(token.clone()),
+            Token::Valid { token, renew_at, .. } if Instant::now() < *renew_at => return Ok(token.clone()),
             Token::Rotated => return Err(self.rotated()),
             Token::Valid { .. } | Token::Missing => {}
         }
@@ -256,7 +268,7 @@ impl Issuer {
             return Err(self.rotated());
         }
         // The second half of its lifetime is left to a slow upload.
-        *current = Token::Valid { token: token.clone(), renew_at: asked_at + lifetime / 2 };
+        *current = Token::Valid { token: token.clone(), renew_at: asked_at + lifetime / 2, has_worked: false };
         Ok(token)
     }
 

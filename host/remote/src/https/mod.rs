@@ -7,7 +7,7 @@
 //! Promised:
 //! - No request is repeated, for any reason, and no redirect is followed.
 //! - Nothing is sent before the server has shown a certificate for its name from a trusted authority.
-//! - Requests go only to paths below `url`, to `oauth_url`, and without credentials to `presigned_origins`.
+//! - Requests go only to paths below `url`, to `oauth_url`, to `credential_origins`, and without credentials to `presigned_origins`.
 //! - A file is streamed from the spool with its length announced, so its size costs no memory.
 //! - Replies are handed on without cookies, and without the account's secrets as they were sent.
 //!

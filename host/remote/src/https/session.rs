@@ -4,7 +4,6 @@
 //! reply which says that the server is unavailable or does not accept the credentials. A server that asks us to wait gets
 //! no request until then, and one that only reads does not end the session.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -31,7 +30,7 @@ use crate::transport::new_file::NewFile;
 use crate::transport::open_session::OpenSession;
 use crate::transport::readable::excerpt;
 use crate::transport::requests::{NameFilter, Transport};
-use crate::transport::server_facts::ServerFacts;
+use crate::transport::server_facts::{REDIRECT, ServerFacts};
 
 const NO_FILES: &str = "an API has routes, and no folder with files";
 
@@ -46,6 +45,8 @@ pub(super) struct HttpsTransport {
     routes: Arc<ApiTerms>,
     /// The pause before each request, once the server has asked for a short one. It keeps the commit from being turned away.
     pace: OnceLock<Duration>,
+    /// Where the server has redirected the request that tests the connection.
+    redirect: OnceLock<String>,
 }
 
 impl Session {
@@ -58,7 +59,11 @@ impl Session {
                 why: "it has no routes; add [api] to partner.toml".to_owned(),
             });
         };
-        if let Some(route) = routes.presigned().next().filter(|_| account.presigned_origins.is_empty()) {
+        if let Some(route) = routes
+            .presigned()
+            .next()
+            .filter(|_| account.presigned_origins.is_empty() && account.credential_origins.is_empty())
+        {
             let why = format!(
                 "{} goes to an address that the API names; list its origin under `presigned_origins` in destinations.toml",
                 route.request
@@ -74,6 +79,7 @@ impl Session {
             signer: Signer::of(account, &account.url)?,
             routes,
             pace: OnceLock::new(),
+            redirect: OnceLock::new(),
         };
         let probing = async {
             transport.probe().await?;
@@ -85,16 +91,21 @@ impl Session {
             NoReply::Unreachable(why) | NoReply::Interrupted(why) => ConnectError::Unreachable { server, why },
         })?;
         let directory = format!("{}/", account.url.path);
-        let facts = ServerFacts { banner: "an API".to_owned(), extensions: BTreeMap::new(), directory };
+        let extensions =
+            transport.redirect.get().map(|target| (REDIRECT.to_owned(), target.clone())).into_iter().collect();
+        let facts = ServerFacts { banner: "an API".to_owned(), extensions, directory };
         Ok(Self::new(transport, Arc::default(), facts, *limits))
     }
 }
 
 impl HttpsTransport {
-    /// Sends a request. One that only reads is repeated once, with a new token or after a short wait.
+    /// Sends a request. One that only reads is repeated once, with a new token or after a short wait. A stage is
+    /// repeated only if its token had ended early.
     async fn send(&self, call: Call) -> Result<ApiReply, NoReply> {
-        let Some(copy) = call.copy_of_read() else { return self.send_once(call, LONGEST_WAIT_IN_ATTEMPT).await };
-        let reply = self.send_once(call, SHORT_WAIT).await?;
+        let longest_wait = if call.only_reads { SHORT_WAIT } else { LONGEST_WAIT_IN_ATTEMPT };
+        let copy = call.copy();
+        let reply = self.send_once(call, longest_wait).await?;
+        let Some(copy) = copy.filter(|copy| copy.only_reads || reply.is_token_renewed) else { return Ok(reply) };
         match self.client.wait.left() {
             Some(left) if reply.says_unavailable() && left <= SHORT_WAIT => {
                 self.pace.get_or_init(|| left);
@@ -102,7 +113,23 @@ impl HttpsTransport {
             _ if reply.status == 401 && matches!(self.credentials, Credentials::Issued(_)) => {}
             _ => return Ok(reply),
         }
-        self.send_once(copy, SHORT_WAIT).await
+        self.send_once(copy, longest_wait).await
+    }
+
+    /// Sends a request to an address that the API has named. It gets our credentials only if the destination says so.
+    async fn send_elsewhere(&self, to: &presigned::Target, mut call: Call) -> Result<ApiReply, NoReply> {
+        if call.is_repeated_without_reply {
+            to.client.wait.obey(LONGEST_WAIT_IN_ATTEMPT).await.map_err(NoReply::Unreachable)?;
+        }
+        if !to.gets_credentials {
+            return presigned::send(&to.client, call).await;
+        }
+        let header = self.credentials.header().await?.unwrap_or_default();
+        header.add_to(&mut call)?;
+        let mut reply = presigned::send(&to.client, call).await?;
+        header.remove_from(&mut reply);
+        self.credentials.note_reply(&header, &mut reply).await;
+        Ok(reply)
     }
 
     async fn send_once(&self, call: Call, longest_wait: Duration) -> Result<ApiReply, NoReply> {
@@ -111,10 +138,8 @@ impl HttpsTransport {
         }
         self.client.wait.obey(longest_wait).await.map_err(NoReply::Unreachable)?;
         let header = self.credentials.header().await?.unwrap_or_default();
-        let reply = self.send_signed(call, &header).await?;
-        if reply.status == 401 {
-            self.credentials.discard(&header).await;
-        }
+        let mut reply = self.send_signed(call, &header).await?;
+        self.credentials.note_reply(&header, &mut reply).await;
         Ok(reply)
     }
 
@@ -146,6 +171,9 @@ impl HttpsTransport {
             self.credentials.header().await?;
             let call = Call { route: "probe".to_owned(), ..Call::bare("OPTIONS", String::new()).map_err(unusable)? };
             let reply = self.send_signed(call, &Header::default()).await?;
+            if let Some(target) = reply.redirect() {
+                self.redirect.get_or_init(|| target);
+            }
             // Servers refuse this method in many ways, among them 500 and 501.
             if matches!(reply.status, 429 | 502..=504) {
                 return Err(NoReply::Unreachable(format!("it answered {}", reply.status_in_words())));
@@ -244,20 +272,23 @@ impl Transport for Session {
 
     async fn call(&self, mut call: Call) -> Result<ApiReply, RemoteError> {
         let HttpsTransport { account, limits, .. } = &self.inner.transport;
-        match call.reach {
-            Reach::Route => {}
-            Reach::Link => call.target = target_of_link(&account.url, &call.target)?,
-            Reach::Presigned => {
-                let client = presigned::client(account, *limits, &mut call).map_err(RemoteError::forbidden)?;
-                let send = |_| async move { presigned::send(&client, call).await.map_err(remote_error) };
-                return self.run("a request", Duration::MAX, send).await;
-            }
+        if call.reach == Reach::Link {
+            call.target = target_of_link(&account.url, &call.target)?;
         }
+        let elsewhere = (call.reach == Reach::Presigned).then(|| presigned::target(account, *limits, &mut call));
+        let elsewhere = elsewhere.transpose().map_err(RemoteError::forbidden)?;
         // A request may take as long as it makes progress. The client limits each of its steps.
         self.run("a request", Duration::MAX, |inner| async move {
-            let (only_reads, is_repeated_after) = (call.method.is_safe(), call.is_repeated_after);
-            let reply = inner.transport.send(call).await.map_err(remote_error);
+            let Call { only_reads, is_repeated_after, is_repeated_without_reply, .. } = call;
+            let reply = match &elsewhere {
+                Some(target) => inner.transport.send_elsewhere(target, call).await,
+                None => inner.transport.send(call).await,
+            };
+            let reply = reply.map_err(remote_error);
             match &reply {
+                // The outer error would end the session.
+                Err(_) if is_repeated_without_reply => return Ok(reply),
+                _ if elsewhere.is_some() => {}
                 _ if only_reads && inner.transport.client.wait.left().is_some() => {}
                 Ok(reply) if is_repeated_after(reply.status) => {}
                 Ok(reply) if reply.says_unavailable() || reply.status == 401 => {
@@ -266,9 +297,9 @@ impl Transport for Session {
                 Err(RemoteError::NotSent { why }) => inner.connection.fail(why.clone()),
                 Ok(_) | Err(_) => {}
             }
-            reply
+            reply.map(Ok)
         })
-        .await
+        .await?
     }
 
     async fn stat_delivery(&self, name: &str, key: &str, ids: &ReplyFields) -> Result<Found, RemoteError> {

@@ -61,6 +61,8 @@ pub(crate) struct WrittenApi {
     ca_file: Option<PathBuf>,
     #[serde(default)]
     presigned_origins: Vec<String>,
+    #[serde(default)]
+    credential_origins: Vec<String>,
     proxy: Option<String>,
     proxy_password_file: Option<PathBuf>,
     proxy_password_env: Option<String>,
@@ -106,9 +108,10 @@ impl Settings for WrittenApi {
         if !url.origin.secure && (proxy.is_some() || client_certificate.is_some()) {
             return Err(SettingFault::new("url", "a proxy and a client certificate need a `url` with `https://`"));
         }
-        let origins: Result<_, _> = self.presigned_origins.iter().map(|origin| StoreAddress::parse(origin)).collect();
-        let presigned_origins = origins
-            .map_err(|what| SettingFault::new("presigned_origins", format!("each of `presigned_origins` {what}")))?;
+        let origins = |key: &str, listed: &[String]| {
+            let parsed: Result<Vec<_>, _> = listed.iter().map(|origin| StoreAddress::parse(origin)).collect();
+            parsed.map_err(|what| SettingFault::new(key, format!("each of `{key}` {what}")))
+        };
         Ok(Arc::new(ApiAccount {
             url,
             login,
@@ -117,7 +120,8 @@ impl Settings for WrittenApi {
             client_certificate,
             ca_file,
             proxy,
-            presigned_origins,
+            presigned_origins: origins("presigned_origins", &self.presigned_origins)?,
+            credential_origins: origins("credential_origins", &self.credential_origins)?,
             routes: None,
             signing: AccountSigning { keys: keys::check_all(&self.request_keys, bundle)?, ..AccountSigning::default() },
         }))
@@ -305,8 +309,12 @@ impl Connector for ApiAccount {
         let own_certificate = self.client_certificate.iter().map(|(file, _)| file);
         let status = self.routes.as_ref().and_then(|routes| routes.status.as_ref());
         let mut digested = vec![("url", serde_json::json!(self.url.to_string())), ("user", serde_json::json!(user))];
-        if !self.presigned_origins.is_empty() {
-            digested.push(("presigned_origins", self.presigned_origins.iter().map(ToString::to_string).collect()));
+        for (key, origins) in
+            [("presigned_origins", &self.presigned_origins), ("credential_origins", &self.credential_origins)]
+        {
+            if !origins.is_empty() {
+                digested.push((key, origins.iter().map(ToString::to_string).collect()));
+            }
         }
         if !self.signing.keys.is_empty() {
             digested.push(("request_keys", serde_json::json!(self.signing.keys)));

@@ -19,6 +19,8 @@ pub(crate) struct SftpAccount {
     pub endpoint: SftpEndpoint,
     pub access: Access,
     pub password_methods: PasswordMethods,
+    /// The permissions of new files. Without them, the server chooses.
+    pub file_mode: Option<u32>,
 }
 
 #[async_trait]
@@ -49,7 +51,7 @@ impl Connector for SftpAccount {
     }
 
     async fn open(&self, limits: &SessionLimits) -> Result<Arc<dyn Transport>, ConnectError> {
-        Ok(Arc::new(Session::open(&self.endpoint, &self.access, self.password_methods, limits).await?))
+        Ok(Arc::new(Session::open(&self.endpoint, &self.access, self.password_methods, self.file_mode, limits).await?))
     }
 
     async fn keys(&self) -> Vec<AccountKey> {

@@ -39,6 +39,7 @@ impl Session {
         endpoint: &SftpEndpoint,
         access: &Access,
         methods: PasswordMethods,
+        file_mode: Option<u32>,
         limits: &SessionLimits,
     ) -> Result<Self, ConnectError> {
         let mut route = SshPath::Tcp(access.proxy.as_ref());
@@ -84,7 +85,7 @@ impl Session {
         let facts = ServerFacts { banner: events.banner.get().cloned().unwrap_or_default(), extensions, directory };
         ended_early.disarm();
         let directory = context.configured_directory().to_owned();
-        let sftp = SftpTransport { directory, host_keys, raw, write_length, read_length };
+        let sftp = SftpTransport { directory, host_keys, raw, write_length, read_length, file_mode };
         Ok(Self::new(sftp, state, facts, *limits))
     }
 }

@@ -6,7 +6,8 @@
 //! values:
 //! - The raw status code is put, in decimal, into the status's unused language tag.
 //! - A handle that is not text becomes `hex:` and its bytes, and is converted back in requests.
-//! - A name that is not UTF-8 is percent-escaped, and its unused long name is set to `escaped`.
+//! - A name that is not UTF-8 is percent-escaped, and its unused long name is set to `escaped`. A request to open or
+//!   observe it gets the original bytes back.
 //!
 //! [`reply`] and [`request`] are pure functions. `NormalisingStream` applies them to a stream.
 
@@ -21,7 +22,7 @@ use data_encoding::HEXLOWER_PERMISSIVE;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::transport::connection_state::ConnectionState;
-use crate::transport::readable::readable;
+use crate::transport::readable::{RAW, on_the_wire, readable};
 
 /// The largest packet that is accepted: what OpenSSH sends and takes at most, and what the library accepts.
 pub(super) const LARGEST_PACKET: usize = 256 * 1024;
@@ -30,12 +31,14 @@ pub(super) const ESCAPED: &str = "escaped";
 /// The prefix of a handle that is spelled in hexadecimal.
 const HEX: &str = "hex:";
 
+const OPEN: u8 = 3;
 const CLOSE: u8 = 4;
 const READ: u8 = 5;
 const WRITE: u8 = 6;
 const FSTAT: u8 = 8;
 const FSETSTAT: u8 = 10;
 const READDIR: u8 = 12;
+const STAT: u8 = 17;
 const STATUS: u8 = 101;
 const HANDLE: u8 = 102;
 const NAME: u8 = 104;
@@ -77,20 +80,26 @@ pub fn reply(packet: &[u8]) -> Result<Option<Vec<u8>>, MalformedPacket> {
     }
 }
 
-/// Restores the raw handle in a packet to the server, given without its length. Returns `None` if it needs no change.
+/// Restores the raw handle or name in a packet to the server, given without its length. Returns `None` if it needs no
+/// change.
 pub fn request(packet: &[u8]) -> Option<Vec<u8>> {
     let (&kind, body) = packet.split_first()?;
     let mut fields = Fields(body);
     let id = fields.u32()?;
     let before = match kind {
-        CLOSE | READ | WRITE | FSTAT | FSETSTAT | READDIR => None,
+        OPEN | STAT | CLOSE | READ | WRITE | FSTAT | FSETSTAT | READDIR => None,
         EXTENDED => match fields.string()? {
             FSYNC => Some(FSYNC),
             _ => return None,
         },
         _ => return None,
     };
-    let raw = raw_handle(fields.string()?)?;
+    let spelled = fields.string()?;
+    let raw = if matches!(kind, OPEN | STAT) {
+        on_the_wire(std::str::from_utf8(spelled).ok().filter(|path| path.contains(RAW))?).into_owned()
+    } else {
+        raw_handle(spelled)?
+    };
     let mut out = vec![kind];
     put_u32(&mut out, id);
     if let Some(name) = before {

@@ -36,6 +36,8 @@ pub(super) struct SftpTransport {
     pub(super) write_length: Option<u64>,
     /// The most bytes that the server returns in one read, if it reports a limit.
     pub(super) read_length: Option<u64>,
+    /// The permissions that each new file must get.
+    pub(super) file_mode: Option<u32>,
 }
 
 #[async_trait]

@@ -38,6 +38,7 @@ pub(crate) struct WrittenServer {
     password_method: Option<PasswordMethod>,
     directory: Option<String>,
     fsync: Option<bool>,
+    file_mode: Option<String>,
     jump: Option<WrittenLogin>,
     proxy: Option<String>,
     proxy_password_file: Option<PathBuf>,
@@ -102,8 +103,15 @@ impl Settings for WrittenServer {
         };
         let password_methods =
             PasswordMethods { server: login.password_method, jump: jump.and_then(|jump| jump.password_method) };
-        Ok(Arc::new(SftpAccount { endpoint, access, password_methods }))
+        let file_mode = self.file_mode.as_deref().map(permissions).transpose()?;
+        Ok(Arc::new(SftpAccount { endpoint, access, password_methods, file_mode }))
     }
+}
+
+fn permissions(octal: &str) -> Result<u32, SettingFault> {
+    u32::from_str_radix(octal, 8).ok().filter(|mode| octal.len() >= 3 && *mode <= 0o777).ok_or_else(|| {
+        SettingFault::new("file_mode", "`file_mode` must be three octal digits in quotes, such as \"664\"")
+    })
 }
 
 impl WrittenLogin {

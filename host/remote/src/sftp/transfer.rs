@@ -122,13 +122,18 @@ impl Inner {
     ) -> Result<Option<FileAttributes>, CreateError> {
         let observed = with_stat.then(|| path.clone());
         let flags = OpenFlags::WRITE | OpenFlags::CREATE | OpenFlags::EXCLUDE;
-        let open = self.transport.raw.open(path, flags, FileAttributes::empty());
+        let attributes = FileAttributes { permissions: self.transport.file_mode, ..FileAttributes::empty() };
+        let open = self.transport.raw.open(path, flags, attributes.clone());
         let started = Instant::now();
         let opened = self.reply_within("OPEN", self.limits.request, open).await;
         let handle = opened.map_err(CreateError::of_create_request)?.handle;
         let exists = |error| CreateError { may_exist: true, error };
         let (all_sent, may_close) = oneshot::channel();
-        let written = self.write_blocks(&handle, blocks, TransferWindow::for_writing(started.elapsed()), all_sent);
+        let window = TransferWindow::for_writing(started.elapsed());
+        let written = async {
+            self.set_mode(&handle, attributes).await?;
+            self.write_blocks(&handle, blocks, window, all_sent).await
+        };
         // Such a file is closed whatever the replies to its writes are, so the close need not wait for them.
         if self.keeps_order() && visibility == UploadVisibility::AtOnce {
             let closed = async {
@@ -164,6 +169,22 @@ impl Inner {
         // applies, because a server may write the content to disk only now.
         let closed = self.reply_within("CLOSE", self.limits.stall, self.transport.raw.close(handle)).await.map(drop);
         flushed.and(closed).map(|()| None).map_err(exists)
+    }
+
+    /// The server's umask limits the permissions with which a file is created, so they are set once more.
+    async fn set_mode(&self, handle: &str, attributes: FileAttributes) -> Result<(), RemoteError> {
+        let Some(mode) = attributes.permissions else { return Ok(()) };
+        match self.reply_within("FSETSTAT", self.limits.request, self.transport.raw.fsetstat(handle, attributes)).await
+        {
+            Err(RemoteError::Refused { text, .. }) => Err(RemoteError::Refused {
+                code: None,
+                text: format!(
+                    "it does not let us set the mode {mode:03o} ({text}); ask the partner to allow that, or remove \
+                     `file_mode` from destinations.toml"
+                ),
+            }),
+            set => set.map(drop),
+        }
     }
 
     /// Sends the flush, the close and a stat together.

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use waybill_rules::api::{ApiTerms, MADE_UP_KEY, Meaning, PartnerRoute, Reply, ReplyFields, fill};
+use waybill_rules::api::{ApiTerms, COMMIT, MADE_UP_KEY, Meaning, PartnerRoute, Reply, ReplyFields, fill};
 
 use crate::error::RemoteError;
 use crate::transport::new_file::{Content, NewFile, UploadVisibility};
+use crate::transport::readable::excerpt;
 use crate::transport::signature::Signature;
 
 /// The most bytes that a plugin may put into a body, and that it gets of a reply, as the plugin interface promises.
@@ -52,6 +53,8 @@ pub struct ApiReply {
     pub is_accepted: bool,
     /// The body ended early, or was too long.
     pub(crate) is_cut: bool,
+    /// It is a 401 for a token that had worked before, and a new login has succeeded since.
+    pub(crate) is_token_renewed: bool,
 }
 
 /// A failure of one delivery that would also affect the destination's next one.
@@ -78,6 +81,10 @@ pub(crate) struct Call {
     pub most_reply_bytes: usize,
     /// The statuses after which the caller pauses and sends it again, so that they do not end the session.
     pub is_repeated_after: fn(u16) -> bool,
+    /// The caller also sends it again if it gets no reply.
+    pub is_repeated_without_reply: bool,
+    /// It changes nothing on the server.
+    pub only_reads: bool,
     /// It is empty unless the request was signed ahead of its sending.
     pub signature: Box<Signature>,
 }
@@ -88,7 +95,7 @@ pub(crate) enum Reach {
     Route,
     /// An address from a reply, which must lie below the destination's `url`.
     Link,
-    /// An address from a reply, which must be at a listed origin and gets no credentials.
+    /// An address from a reply, which must be at a listed origin. It gets credentials only if that list says so.
     Presigned,
 }
 
@@ -99,10 +106,18 @@ impl ApiRequest {
 }
 
 impl ApiReply {
-    /// The status with its usual name, such as `404 Not Found`.
+    /// The status with its usual name, such as `404 Not Found`. A redirect also has its target, without the query.
     pub(crate) fn status_in_words(&self) -> String {
         let reason = StatusCode::from_u16(self.status).ok().and_then(|status| status.canonical_reason());
-        reason.map_or_else(|| self.status.to_string(), |reason| format!("{} {reason}", self.status))
+        let status = reason.map_or_else(|| self.status.to_string(), |reason| format!("{} {reason}", self.status));
+        self.redirect().into_iter().fold(status, |status, target| format!("{status} (to {target})"))
+    }
+
+    /// The address to which the reply redirects, without its query.
+    pub(crate) fn redirect(&self) -> Option<String> {
+        let (_, target) =
+            self.headers.iter().find(|(name, _)| name == "location" && (300..400).contains(&self.status))?;
+        target.split(['?', '#']).next().map(excerpt)
     }
 
     pub(crate) fn meaning(&self, route: &PartnerRoute) -> Meaning {
@@ -162,6 +177,7 @@ impl Call {
             None => Self::bare(route.method(), fill(route.target(), |name| in_url(name, &value(name)?))?)?,
         };
         call.route.clone_from(&route.name);
+        call.only_reads |= route.is_look();
         for (name, template) in &route.headers {
             call.set_header(name, &fill(template, value)?)?;
         }
@@ -186,6 +202,8 @@ impl Call {
         let method = Method::from_bytes(method.as_bytes()).map_err(|error| invalid(error.to_string()))?;
         Ok(Self {
             route: String::new(),
+            only_reads: method.is_safe(),
+            is_repeated_without_reply: false,
             method,
             target,
             headers: HeaderMap::new(),
@@ -197,9 +215,9 @@ impl Call {
         })
     }
 
-    /// A copy of a request that only reads, and so can be repeated.
-    pub(crate) fn copy_of_read(&self) -> Option<Self> {
-        (self.method.is_safe() && self.body.is_empty()).then(|| self.head())
+    /// A copy that is not signed yet. The commit has none, because it is never repeated.
+    pub(crate) fn copy(&self) -> Option<Self> {
+        (self.route != COMMIT).then(|| Self { body: self.body.clone(), ..self.head() })
     }
 
     /// A copy without the body and the signature.

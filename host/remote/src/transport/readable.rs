@@ -2,6 +2,12 @@
 
 use std::borrow::Cow;
 
+use percent_encoding::percent_decode;
+
+/// Begins a file name that is escaped, and that a transport must send as the bytes that it stands for. No real name has
+/// this character.
+pub(crate) const RAW: char = '\0';
+
 /// The name itself, or an escaped spelling of a name that is not UTF-8.
 pub(crate) fn readable(name: &[u8]) -> Cow<'_, str> {
     if let Ok(text) = std::str::from_utf8(name) {
@@ -15,6 +21,21 @@ pub(crate) fn readable(name: &[u8]) -> Cow<'_, str> {
         }
     }
     Cow::Owned(text)
+}
+
+/// Marks the last part of a name with [`RAW`], if [`readable`] may have escaped it.
+pub(crate) fn raw_name(listed: &str) -> Option<String> {
+    let (folder, file) = listed.split_at(listed.rfind('/').map_or(0, |at| at + 1));
+    let bytes: Vec<_> = percent_decode(file.as_bytes()).collect();
+    matches!(readable(&bytes), Cow::Owned(escaped) if escaped == file).then(|| format!("{folder}{RAW}{file}"))
+}
+
+/// The bytes that a name or path has on the server.
+pub(crate) fn on_the_wire(path: &str) -> Cow<'_, [u8]> {
+    match path.split_once(RAW) {
+        None => Cow::Borrowed(path.as_bytes()),
+        Some((folder, file)) => folder.bytes().chain(percent_decode(file.as_bytes())).collect(),
+    }
 }
 
 /// Shortens a text from the server and puts it on one line, for an error message.
@@ -31,5 +52,7 @@ mod tests {
     fn a_name_that_is_not_utf_8_is_escaped_and_no_other() {
         assert_eq!(readable("größe 100%.csv".as_bytes()), "größe 100%.csv");
         assert_eq!(readable(b"100% gr\xf6\xdfe.csv"), "100%25 gr%F6%DFe.csv");
+        assert_eq!(*on_the_wire(&raw_name("5%41/100%25 gr%F6%DFe.csv").unwrap()), *b"5%41/100% gr\xf6\xdfe.csv");
+        assert_eq!([raw_name("out/a%20b 100%.csv"), raw_name("..%2F%FF")], [None, None]);
     }
 }

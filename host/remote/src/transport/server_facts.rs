@@ -27,6 +27,9 @@ pub enum MissingFeature {
     PosixRenames,
 }
 
+/// For an API, this entry of `extensions` has the address to which it redirects its own `url`.
+pub const REDIRECT: &str = "redirect";
+
 impl ServerFacts {
     /// The folder of a name, as the server resolves it.
     pub fn folder(&self, name: &str) -> String {

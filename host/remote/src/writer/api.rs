@@ -21,6 +21,7 @@ use crate::gate::{ApiWrite, quoted};
 use crate::transport::api::{ApiReply, ApiRequest, ApiTrouble, Call, MAX_BODY_BYTES, MAX_PARSED_BYTES};
 use crate::transport::asked_wait::LONGEST_WAIT_IN_ATTEMPT;
 use crate::transport::new_file::{Content, NewFile, UploadVisibility};
+use crate::transport::reply_fields::FieldReader;
 
 /// HTTP itself says that a request with this reply was not applied (RFC 9110, section 15.5.2).
 const UNAUTHORIZED: u16 = 401;
@@ -50,17 +51,15 @@ impl Writer {
         let ApiWrite { chunks, chunk, .. } = write;
         self.run(|inner| async move {
             let own_chunk = chunk.filter(|_| route.chunk_bytes.is_some());
-            let reply = if own_chunk.is_some() {
-                inner.send_chunk(&route, ApiWrite { terms: &routes, chunks, request: &request, chunk }, call).await
+            let mut reply = if let Some(index) = own_chunk {
+                inner
+                    .send_chunk(&route, ApiWrite { terms: &routes, chunks, request: &request, chunk }, index, call)
+                    .await
             } else {
-                inner.parts.session.transport.call(call).await
+                let reply = inner.parts.session.transport.call(call).await.and_then(ApiReply::whole);
+                inner.note_trouble(&route, &reply);
+                reply.and_then(|reply| judge_stage(&route, reply))
             };
-            let reply = reply.and_then(ApiReply::whole);
-            inner.note_trouble(&route, &reply);
-            let mut reply = reply.and_then(|reply| match own_chunk {
-                Some(index) => inner.judge_chunk(&routes, &route, (chunks, index), reply),
-                None => judge_stage(&route, reply),
-            });
             if let Ok(accepted) = &reply
                 && accepted.is_accepted
                 && let Err(why) = inner.keep_from(&routes, &route, accepted).await
@@ -206,7 +205,12 @@ impl Inner {
         let answer = match &mut reply {
             Ok(reply) => {
                 let mut answer = answer(routes, route, reply);
+                // An API that refuses every row may create no import. The reply is then the only result, and its reader
+                // says what became of the rows.
+                let has_only_result =
+                    is_result && !reply.is_cut && FieldReader::new(reply).kept(routes, route).is_err();
                 if answer == Answer::Acknowledged
+                    && !has_only_result
                     && let Err(why) = self.keep_from(routes, route, reply).await
                 {
                     answer = Answer::Unanswered { why };
@@ -274,13 +278,14 @@ impl Inner {
         SentFile { temporary: None, bytes: self.parts.file.bytes(), read_back: false }
     }
 
-    fn note_trouble(&self, route: &PartnerRoute, reply: &Result<ApiReply, RemoteError>) {
+    pub(super) fn note_trouble(&self, route: &PartnerRoute, reply: &Result<ApiReply, RemoteError>) {
         let (request, is_presigned) = (&route.request, route.address().is_some());
         let trouble = match reply {
             Err(RemoteError::Forbidden { why }) => ApiTrouble::NeedsAttention(why.clone()),
             Err(RemoteError::NotSent { .. }) if is_presigned => ApiTrouble::Passing,
+            Ok(reply) if reply.is_token_renewed => return,
             Ok(reply) if is_presigned && matches!(reply.status, 401 | 403) => ApiTrouble::NeedsAttention(format!(
-                "the presigned address answered {request} with {}; check that the method, `content_type` and `headers` in partner.toml are those that the API has signed",
+                "the presigned address answered {request} with {}; check that the method, `content_type` and `headers` in partner.toml are those that the API has signed, or list its origin under `credential_origins` if it needs our credentials",
                 reply.status_in_words()
             )),
             Ok(reply) if reply.status == 403 && reply.headers.iter().any(|(name, _)| name == "retry-after") => {

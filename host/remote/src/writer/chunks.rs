@@ -12,8 +12,11 @@ use crate::gate::ApiWrite;
 use crate::transport::api::{ApiReply, ApiRequest, ApiTrouble, Call};
 use crate::transport::new_file::UploadVisibility;
 
-/// The pauses in seconds before a chunk is sent again after a 5xx.
+/// The pauses in seconds before a chunk is sent again.
 const PAUSES_AFTER_AN_ERROR: [u64; 3] = [1, 2, 4];
+/// These statuses say that the server expects another part of the file.
+const CONFLICT: u16 = 409;
+const RANGE_NOT_SATISFIABLE: u16 = 416;
 
 /// A commit that has succeeded can still get these statuses, if a proxy has repeated it.
 const AFTER_A_REPEATED_REQUEST: [u16; 7] = [404, 408, 409, 410, 423, 429, 499];
@@ -45,33 +48,66 @@ impl Inner {
         Ok(chunk)
     }
 
-    /// Sends a staged chunk, and repeats it after a 5xx. That is safe, because the request names its place in the file and
-    /// cannot complete the upload. Giving up would leave an open upload, for which some servers refuse a retry under its name.
+    /// Sends a staged chunk, and repeats it after a 429, a 5xx or no reply. That is safe, because the request names its
+    /// place in the file and cannot complete the upload. Giving up would leave an open upload, for which some servers
+    /// refuse a retry under its name.
     pub(super) async fn send_chunk(
         &self,
         route: &PartnerRoute,
         write: ApiWrite<'_>,
+        index: u32,
         mut call: Call,
     ) -> Result<ApiReply, RemoteError> {
         let (transport, lost) = (&self.parts.session.transport, &self.parts.lost);
-        let is_server_error = |status| status >= 500;
-        for seconds in PAUSES_AFTER_AN_ERROR {
-            call.is_repeated_after = is_server_error;
-            let reply = transport.call(call).await?;
-            if !is_server_error(reply.status) {
-                return Ok(reply);
+        let may_pass = |status| status == 429 || status >= 500;
+        let (mut pauses, mut may_be_stored) = (PAUSES_AFTER_AN_ERROR.into_iter(), false);
+        let reply = loop {
+            let pause = pauses.next();
+            if pause.is_some() {
+                (call.is_repeated_after, call.is_repeated_without_reply) = (may_pass, true);
             }
-            tracing::info!(status = reply.status, attempt = %self.parts.names.attempt, "a chunk has failed, and is sent again");
+            let reply = transport.call(call).await.and_then(ApiReply::whole);
+            let is_repeated = match &reply {
+                Ok(reply) => may_pass(reply.status) || reply.is_token_renewed,
+                Err(error) => matches!(error, RemoteError::Unknown { .. } | RemoteError::NotSent { .. }),
+            };
+            let Some(seconds) = pause.filter(|_| is_repeated && self.parts.session.is_usable()) else { break reply };
+            let status = reply.ok().map(|reply| reply.status);
+            may_be_stored |= status.is_none_or(|status| status >= 500);
+            tracing::info!(status, attempt = %self.parts.names.attempt, "a chunk has failed, and is sent again");
             lost.run_until_cancelled(tokio::time::sleep(Duration::from_secs(seconds))).await;
             self.require_job_owned()?;
             call = self.compose(route, write, lost.clone(), UploadVisibility::AtOnce).await?;
             self.sign(route, &mut call).await?;
+        };
+        self.note_trouble(route, &reply);
+        let reply = reply?;
+        if may_be_stored && self.was_stored_before(write, index, reply.status).await {
+            return Ok(ApiReply { is_accepted: true, ..reply });
         }
-        transport.call(call).await
+        self.judge_chunk(write.terms, route, (write.chunks, index), reply)
+    }
+
+    /// True if the server refuses a repeated chunk because it has stored it already. A status route that counts the
+    /// stored bytes proves that. Otherwise the next chunk does, because such a server refuses one that leaves a gap.
+    async fn was_stored_before(&self, write: ApiWrite<'_>, index: u32, status: u16) -> bool {
+        let ApiWrite { terms, chunks, .. } = write;
+        if ![CONFLICT, RANGE_NOT_SATISFIABLE].contains(&status) {
+            return false;
+        }
+        let Some(route) = terms.status.as_ref().filter(|route| route.compares_sizes()) else {
+            return index + 1 < chunks.stageable || (terms.commits_last_chunk() && status == RANGE_NOT_SATISFIABLE);
+        };
+        let (names, fields) = (&self.parts.names, self.fields().clone());
+        let mut known = vec![("key", names.key.clone()), ("name", names.final_name.clone())];
+        known.extend(fields.iter().map(|(name, value)| (name.as_str(), value.clone())));
+        let Ok(call) = Call::compose(route, &known, ApiRequest::default(), None) else { return false };
+        let reply = self.parts.session.transport.call(call).await;
+        reply.is_ok_and(|reply| route.stored_bytes(reply.parts()) == Some(chunks.range(index).end))
     }
 
     /// Judges the reply to a staged chunk. One that looks like a success and proves nothing becomes an error.
-    pub(super) fn judge_chunk(
+    fn judge_chunk(
         &self,
         terms: &ApiTerms,
         route: &PartnerRoute,

@@ -12,6 +12,9 @@ pub(super) const SHORTEST_NUMBER: usize = 9;
 /// What banks write around an identifier, as in `EREF+INV-7`.
 const SEPARATORS: &str = "+:;,=#()'\"";
 
+/// The tags that German banks write directly after the previous value, as in `EREF+INV-7SVWZ+Return`.
+const TAGS: &str = "EREF KREF MREF CRED DEBT COAM OAMT SVWZ ABWA ABWE PURP IBAN BIC";
+
 /// True if a word is unlikely to equal one of our identifiers by chance.
 pub fn is_distinctive(word: &str) -> bool {
     let shortest = if word.bytes().all(|byte| byte.is_ascii_digit()) { SHORTEST_NUMBER } else { SHORTEST_WORD };
@@ -47,8 +50,12 @@ pub fn likely_spellings(word: &str) -> BTreeSet<String> {
     all
 }
 
-/// The identifiers that a bank's free text may quote. Each has a digit, and the bank may have written it in capitals.
-pub fn mentioned_in(text: &str) -> BTreeSet<String> {
+/// The identifiers that the lines of a bank's free text may quote. Each has a digit. The bank may have written it in
+/// capitals, or across two lines.
+pub fn mentioned_in(lines: &[String]) -> BTreeSet<String> {
+    let joined = lines.iter().cloned().chain(lines.windows(2).map(<[String]>::concat)).collect::<Vec<_>>().join(" ");
+    let tags = TAGS.split(' ').flat_map(|tag| [format!("{tag}+"), format!("{tag}:")]);
+    let text = tags.fold(joined, |text, tag| text.replace(&tag, " "));
     let words = text.split_whitespace().flat_map(|word| word.split(|one| SEPARATORS.contains(one)).chain([word]));
     words
         .flat_map(|word| word.split('/').chain([word]))
@@ -75,16 +82,19 @@ mod tests {
 
     #[test]
     fn an_identifier_is_found_between_a_banks_marks() {
+        let mentioned = |text: &str| mentioned_in(&text.lines().map(str::to_owned).collect::<Vec<_>>());
         for (text, id) in [
             ("RUECKUEBERWEISUNG EREF+INV-2027-0002 AC04", "INV-2027-0002"),
             ("/EREF/INV-7/REMI/closed", "INV-7"),
             ("Return of INV/2027/7.", "INV/2027/7"),
             ("RETURN (EMP-77A)", "emp-77a"),
+            ("Return EREF+GS-2027\n-703 Goods", "GS-2027-703"),
+            ("EREF+GS-2027-703SVWZ+Retoure", "GS-2027-703"),
             ("EREF:0B6E6A526D3F4A8E9D0C3F6D1C9A00F1", "0b6e6a52-6d3f-4a8e-9d0c-3f6d1c9a00f1"),
         ] {
-            assert!(mentioned_in(text).contains(id), "{text}");
+            assert!(mentioned(text).contains(id), "{text}");
         }
-        assert!(mentioned_in("Thank you").is_empty());
-        assert!(!mentioned_in("INV-70").contains("INV-7"));
+        assert!(mentioned("Thank you").is_empty());
+        assert!(!mentioned("INV-70").contains("INV-7"));
     }
 }

@@ -11,6 +11,7 @@ mod open_records;
 mod pattern;
 pub mod returns;
 pub mod verdict;
+pub mod x12;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -81,6 +82,9 @@ pub enum Subject {
 pub struct Finding {
     /// The identifier of the delivery. Without it, the answer's file name or the row's key must identify the delivery.
     pub delivery: Option<String>,
+    /// The kind of document that an X12 acknowledgment names beside the delivery's number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub functional_group: Option<String>,
     pub subject: Subject,
     /// The partner's code for the result.
     pub code: String,
@@ -111,6 +115,7 @@ impl Finding {
     pub const fn implied(delivery: Option<String>, subject: Subject, result: AnswerResult) -> Self {
         Self {
             delivery,
+            functional_group: None,
             subject,
             code: String::new(),
             result,
@@ -175,6 +180,16 @@ impl TieBy {
 pub struct AnswerRules {
     /// The files that are answers.
     pub name: AnswerPattern,
+    /// The account and directory to which `name` is relative, with a slash at the end. Other destinations recognize a
+    /// shared folder by it. An API has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub root: Option<String>,
+    /// How long a file must stay unchanged before it is fetched.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unchanged_seconds: Option<u64>,
+    /// The X12 functional group that the destination sends, if it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub functional_group: Option<String>,
     /// How long after a delivery its answers are expected.
     pub period_seconds: u64,
     /// How often the folder is listed during that time.
@@ -188,6 +203,9 @@ pub struct AnswerRules {
     pub query: Option<String>,
     /// The partner lists only the rows that it has not accepted.
     pub accepts_unnamed_rows: bool,
+    /// An API's states after which unnamed rows count as accepted, if there are several.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub finished_values: Vec<String>,
     /// The name of the built-in reader, or of the component's file.
     pub reader: String,
     /// Distinguishes readers that have the same component and the same `name`. It is `None` for the first of them.

@@ -3,7 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::TieBy;
+use crate::dated_folders::varies_twice;
 use crate::job::names::check_name;
+
+/// The endings under which programs commonly write a file before they rename it.
+const TEMPORARY_ENDINGS: [&str; 7] = [".tmp", ".temp", ".part", ".partial", ".filepart", ".inprogress", "~"];
 
 const PLACEHOLDERS: [(&str, TieBy); 5] = [
     ("{key}", TieBy::Key),
@@ -13,7 +17,8 @@ const PLACEHOLDERS: [(&str, TieBy); 5] = [
     ("{reference}", TieBy::Reference),
 ];
 
-/// A fixed folder and a file name, in which `*` matches any text, and one placeholder may identify the delivery.
+/// A folder and a file name. A `*` matches any text within the file name or one level of the folder, and one placeholder
+/// in the file name may identify the delivery.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct AnswerPattern {
@@ -26,7 +31,7 @@ pub struct AnswerPattern {
 pub enum PatternError {
     #[error("it is not a path inside the destination's directory: {0}")]
     NoName(String),
-    #[error("its folder must be fixed: use `*` and placeholders only after the last `/`")]
+    #[error("only one level of its folder may have a `*`, and a placeholder must come after the last `/`")]
     FolderVaries,
     #[error(
         "it may have one placeholder, out of {{key}}, {{final.name}}, {{final.stem}}, {{serial}} and {{reference}}"
@@ -39,7 +44,7 @@ pub enum PatternError {
 impl AnswerPattern {
     pub fn parse(text: &str) -> Result<Self, PatternError> {
         let (folder, file) = text.rsplit_once('/').unwrap_or(("", text));
-        if folder.contains(['*', '{', '}']) {
+        if folder.contains(['{', '}']) || varies_twice(folder) {
             return Err(PatternError::FolderVaries);
         }
         let placeholder = PLACEHOLDERS.into_iter().find(|(word, _)| file.contains(word));
@@ -51,15 +56,16 @@ impl AnswerPattern {
             return Err(PatternError::Unbounded);
         }
         check_name(&text.replace(['*', '{', '}'], "x")).map_err(|error| PatternError::NoName(error.to_string()))?;
-        let literal = |part: &str| part.split('*').map(regex::escape).collect::<Vec<_>>().join(".*?");
+        let literal = |part: &str| part.split('*').map(regex::escape).collect::<Vec<_>>().join("[^/]*?");
         let quote = match placeholder {
             None => "",
             Some((_, TieBy::Serial)) => "([0-9]+)",
             // A key may contain the character that follows it, while the text matched by a `*` is usually a date or a
             // number.
-            Some(_) => "(.+)",
+            Some(_) => "([^/]+)",
         };
-        let expression = regex::Regex::new(&format!("^{}{quote}{}$", literal(before), literal(after)))
+        let folder = if text.contains('/') { literal(folder) + "/" } else { String::new() };
+        let expression = regex::Regex::new(&format!("^{folder}{}{quote}{}$", literal(before), literal(after)))
             .map_err(|error| PatternError::NoName(error.to_string()))?;
         Ok(Self { text: text.to_owned(), expression, quotes: placeholder.map(|(_, quotes)| quotes) })
     }
@@ -68,7 +74,7 @@ impl AnswerPattern {
         &self.text
     }
 
-    /// The folder of the answers. It is empty for the destination's own directory.
+    /// The folder of the answers, which may have a `*`. It is empty for the destination's own directory.
     pub fn folder(&self) -> &str {
         self.text.rsplit_once('/').map_or("", |(folder, _)| folder)
     }
@@ -81,7 +87,17 @@ impl AnswerPattern {
 
     /// `name` is relative to the destination's directory.
     pub fn matches(&self, name: &str) -> bool {
-        self.file_name(name).is_some_and(|file| self.expression.is_match(file))
+        self.expression.is_match(name)
+    }
+
+    /// True if a matching name looks like that of a file that is still being written, and the pattern does not ask for
+    /// such names.
+    pub fn is_temporary(&self, name: &str) -> bool {
+        let looks_temporary = |name: &str| {
+            let file = name.rsplit('/').next().unwrap_or_default().to_ascii_lowercase();
+            file.starts_with(['.', '~']) || TEMPORARY_ENDINGS.iter().any(|ending| file.ends_with(ending))
+        };
+        looks_temporary(name) && !looks_temporary(&self.text)
     }
 
     /// The kind of identifier that the placeholder represents, if there is one.
@@ -91,12 +107,7 @@ impl AnswerPattern {
 
     /// Extracts the identifier that this name has in place of the placeholder.
     pub fn quote_in<'a>(&self, name: &'a str) -> Option<&'a str> {
-        Some(self.expression.captures(self.file_name(name)?)?.get(1)?.as_str())
-    }
-
-    fn file_name<'a>(&self, name: &'a str) -> Option<&'a str> {
-        let (folder, file) = name.rsplit_once('/').unwrap_or(("", name));
-        (folder == self.folder()).then_some(file)
+        Some(self.expression.captures(name)?.get(1)?.as_str())
     }
 }
 
@@ -132,6 +143,8 @@ mod tests {
             ("out/*.xml", "out/a.b.xml", true, None),
             ("out/*.xml", "out/deeper/a.xml", false, None),
             ("out/*.xml", "a.xml", false, None),
+            ("out/*/{key}.xml", "out/2027-01-05/a.xml", true, Some("a")),
+            ("out/*/{key}.xml", "out/2027/01/a.xml", false, None),
             ("a+b.*", "a+b.ok", true, None),
             ("{final.stem}.ok", "PAY_1.ok", true, Some("PAY_1")),
             ("out/R_{key}_*.csv", "out/R_a_b_20260302.csv", true, Some("a_b")),
@@ -146,6 +159,7 @@ mod tests {
     #[test]
     fn a_pattern_that_cannot_be_listed_or_read_is_refused() {
         assert_eq!(AnswerPattern::parse("{key}/a.ok"), Err(PatternError::FolderVaries));
+        assert_eq!(AnswerPattern::parse("*/*/a.ok"), Err(PatternError::FolderVaries));
         assert_eq!(AnswerPattern::parse("{key}-{serial}.ok"), Err(PatternError::Placeholder));
         assert_eq!(AnswerPattern::parse("{final}.ok"), Err(PatternError::Placeholder));
         assert_eq!(AnswerPattern::parse("{key}*.ok"), Err(PatternError::Unbounded));

@@ -76,7 +76,10 @@ impl ApiTerms {
 
     fn check_apart_from_commit(&self, kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
         let differs_by_chunk = route.chunk_bytes.is_some() && self.commits_last_chunk();
-        if kind == Kind::Stage && !differs_by_chunk && self.commit.matches(route.method(), route.target()) {
+        // Some APIs have one address for everything, and tell requests apart by their bodies.
+        let differs_by_body = route.body.is_some() && self.commit.body.is_some() && route.body != self.commit.body;
+        let may_be_commit = (kind == Kind::Stage && !differs_by_chunk) || (kind == Kind::Look && !differs_by_body);
+        if may_be_commit && self.commit.matches(route.method(), route.target()) {
             let what = "this is also a request of [api.commit], which must be sent only once; make them differ";
             return Err(("request", what.to_owned()));
         }
@@ -101,7 +104,8 @@ fn check_header_name(name: &str) -> Result<(), String> {
 fn check_request(kind: Kind, route: &PartnerRoute, commits_last_chunk: bool) -> Result<(), KeyFault> {
     let methods: &[&str] = match kind {
         Kind::Commit | Kind::Stage => &["POST", "PUT", "PATCH"],
-        Kind::Status | Kind::Look => &["GET", "HEAD"],
+        Kind::Status => &["GET", "HEAD"],
+        Kind::Look => &["GET", "HEAD", "POST"],
     };
     let Ok(sample) = fill(route.target(), |_| Ok::<_, std::convert::Infallible>("x".to_owned()));
     let what = if !methods.contains(&route.method()) {
@@ -151,8 +155,8 @@ fn check_other_keys(kind: Kind, route: &PartnerRoute) -> Result<(), KeyFault> {
         _ if kind == Kind::Status && !route.keep.is_empty() => {
             ("keep", "belongs to a stage or the commit; move it there")
         }
-        _ if route.body.is_some() && matches!(kind, Kind::Status | Kind::Look) => {
-            ("body", "belongs to a stage or the commit; remove it here")
+        _ if route.body.is_some() && matches!(route.method(), "GET" | "HEAD") => {
+            ("body", "belongs to a stage, the commit or a result that uses POST; remove it here")
         }
         _ if route.body.is_none() && route.content_type.is_some() => {
             ("content_type", "is the type of `body`; set that of the file under [options]")

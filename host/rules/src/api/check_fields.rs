@@ -72,8 +72,8 @@ impl ApiTerms {
                     "after",
                     "`after` must name another route under [api.look], and must not form a cycle",
                 );
-            } else if route.method() != "GET" {
-                return fault(&path, "request", "the reply to HEAD has no result; use GET");
+            } else if route.method() == "HEAD" {
+                return fault(&path, "request", "the reply to HEAD has no result; use GET or POST");
             }
             let of_page: &[&str] = if name == result { &OF_A_PAGE } else { &[] };
             check_known(&path, route, &[&known[..], of_page].concat())?;

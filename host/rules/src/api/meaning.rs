@@ -7,8 +7,9 @@ use super::route::{PartnerRoute, header_of, node_at, text_of};
 use super::{ApiTerms, COMMIT};
 use crate::answers::MOST_REASON_CHARACTERS;
 
-/// The values that the built-in readers treat as a refusal.
-const WORDS_FOR_A_REFUSAL: [&str; 6] = ["rejected", "refused", "declined", "error", "failed", "invalid"];
+/// The states in which an import has ended without processing all its rows.
+const WORDS_FOR_A_FAILURE: &str = "rejected refused declined error errored failed failure fatal invalid abort aborted \
+    cancel canceled cancelled terminated stopped expired timeout timedout";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Meaning {
@@ -92,15 +93,18 @@ impl PartnerRoute {
     }
 
     pub fn meaning_of_value(&self, value: &str) -> Meaning {
-        // A bundle from before `refused_values` existed lists every final state under `ready_values`. If "Failed"
-        // counted as ready there, a failed import with an empty list of errors would be taken to accept all its rows.
-        let is_refusal = WORDS_FOR_A_REFUSAL.iter().any(|word| word.eq_ignore_ascii_case(value));
+        // A bundle from before `refused_values` existed lists every final state under `ready_values`. If "Aborted"
+        // counted as ready there, such an import with an empty list of errors would be taken to accept all its rows.
+        let letters = value.replace(|one: char| !one.is_alphabetic(), "").to_lowercase();
+        let state = ["job", "import", "batch"].iter().find_map(|noun| letters.strip_prefix(noun)).unwrap_or(&letters);
+        let is_failure = WORDS_FOR_A_FAILURE.split(' ').any(|word| word == state);
+        let finished = if is_failure { Meaning::Refused } else { Meaning::Done };
         [
             (&self.refused_values, Meaning::Refused),
             (&self.absent_values, Meaning::Absent),
             (&self.waiting_values, Meaning::Waiting),
-            (&self.delivered_values, Meaning::Done),
-            (&self.ready_values, if is_refusal { Meaning::Refused } else { Meaning::Done }),
+            (&self.delivered_values, if self.is_look() { finished } else { Meaning::Done }),
+            (&self.ready_values, finished),
         ]
         .into_iter()
         .find_map(|(values, meaning)| values.iter().any(|listed| listed == value).then_some(meaning))
@@ -110,6 +114,11 @@ impl PartnerRoute {
     /// True for a status route that says only how much of the file is stored. In a result, `total` counts the `items`.
     pub const fn compares_sizes(&self) -> bool {
         self.total.is_some() && self.items.is_none()
+    }
+
+    /// How much of the file the partner has, by the reply to a status route that compares sizes.
+    pub fn stored_bytes(&self, reply: Reply<'_>) -> Option<u64> {
+        reply.number_at(self.field.as_deref().filter(|_| self.is_success(reply.status))?)
     }
 
     /// The partner's own text in a reply, on one line: the text at `reason`, or else the value of `field` if that
@@ -153,6 +162,16 @@ impl ApiTerms {
         // Listing a reply under the commit's `refused` declares that the partner kept nothing.
         let is_declared = self.all_or_nothing || route.name == COMMIT;
         ApiRefusal { kept_nothing: accepted.map_or(is_declared, |rows| rows == 0), words: route.words_in(reply) }
+    }
+
+    /// The values that all mean "finished", if a route that leads to this result has several. One of them may be a
+    /// failure that Waybill does not recognize.
+    pub fn several_finished_values(&self, result: &str) -> Vec<String> {
+        let mut of_each = self.way_to(result).into_iter().map(|(_, route)| {
+            let listed = route.ready_values.iter().chain(&route.delivered_values);
+            listed.filter(|value| route.meaning_of_value(value) == Meaning::Done).cloned().collect::<Vec<_>>()
+        });
+        of_each.find(|values| values.len() > 1).unwrap_or_default()
     }
 
     /// True if the status route says only how much of the file is stored.
@@ -204,6 +223,16 @@ mod tests {
                 .unwrap();
         let meanings = ["Complete", "Failed", "failed", "error"].map(|value| route.meaning_of_value(value));
         assert_eq!(meanings, [Meaning::Done, Meaning::Refused, Meaning::Unlisted, Meaning::Done]);
+        for (value, meaning) in [
+            ("Aborted", Meaning::Refused),
+            ("JOB_CANCELLED", Meaning::Refused),
+            ("timed-out", Meaning::Refused),
+            ("JobComplete", Meaning::Done),
+            ("CompletedWithErrors", Meaning::Done),
+        ] {
+            let route = PartnerRoute { ready_values: vec![value.to_owned()], ..route.clone() };
+            assert_eq!(route.meaning_of_value(value), meaning, "{value}");
+        }
     }
 
     #[test]

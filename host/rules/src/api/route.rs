@@ -79,6 +79,11 @@ impl PartnerRoute {
         self.request.split_once(' ').map_or(self.request.as_str(), |(method, _)| method)
     }
 
+    /// True for a route under `[api.look]`, which changes nothing whatever its method is.
+    pub fn is_look(&self) -> bool {
+        self.name.starts_with("look.")
+    }
+
     /// The path and the query, with their placeholders.
     pub fn target(&self) -> &str {
         self.request.split_once(' ').map_or("", |(_, target)| target)

@@ -92,9 +92,11 @@ impl AttentionKind {
             Self::RowsWithoutJob | Self::RowsBacklog => (Concern, LeavesRowsOwed, UpToAYear, AsFinding),
             Self::RowsMissed => (Concern, Isolated, Refused, AsFinding),
             Self::Approval | Self::SmallExport => (Concern, Isolated, UpToAYear, AsApprovalRequest),
-            Self::UnclearAnswer | Self::AnswerOverdue | Self::JobsLost | Self::BalanceFailed => {
-                (Concern, Isolated, Permanent, AsFinding)
-            }
+            Self::UnclearAnswer
+            | Self::OtherFilesTaken
+            | Self::AnswerOverdue
+            | Self::JobsLost
+            | Self::BalanceFailed => (Concern, Isolated, Permanent, AsFinding),
             Self::AnswerNeedsPerson | Self::StandingOrderHeld | Self::ScheduleStuck => {
                 (Concern, Isolated, UpToAYear, AsFinding)
             }
@@ -127,7 +129,9 @@ impl AttentionKind {
             | Self::Expiry
             | Self::Keys
             | Self::Unrecognized(_) => (Check, Isolated, UpToAYear, AsFinding),
-            Self::NoBalance | Self::DeletionsUnsent => (Check, Isolated, Permanent, Never),
+            Self::NoBalance | Self::DeletionsUnsent | Self::SeveralFinishedValues => {
+                (Check, Isolated, Permanent, Never)
+            }
             Self::RowsToFollow
             | Self::SourceInDoubt
             | Self::QueryUnchecked

@@ -78,6 +78,8 @@ pub struct AwaitedResult {
     pub job: Uuid,
     pub routes: Vec<String>,
     pub waited_seconds: u64,
+    /// Another of its results counts every row as accepted.
+    pub counts_accept_all: bool,
     /// The server to which its file was sent, unless its history was purged.
     pub server: Option<String>,
     /// The values for the result requests: its key, its file's final name, and the ids from the API's replies.
@@ -148,23 +150,24 @@ pub async fn add_missing(pool: &Pool, job: Uuid, route: &str, why: &str) -> Resu
     run!(pool, "add_missing_result", query.execute).map(drop)
 }
 
-/// Ends the wait for a result with an answer that refuses the whole file. `words` is the partner's reason.
-pub async fn add_refusal(
+/// Ends the wait for a result with an answer about the whole file. It refuses the file with the partner's reason in
+/// `refusal`, and otherwise accepts it.
+pub async fn add_for_whole_file(
     pool: &Pool,
     job: Uuid,
     route: &str,
     rules: &AnswerRules,
-    words: &str,
+    refusal: Option<&str>,
 ) -> Result<(), StoreError> {
-    const ACT: &str = "add_refused_result";
+    const ACT: &str = "add_result_for_file";
     let rules = serde_json::to_value(rules).map_err(|error| StoreError::unreadable(ACT, error))?;
     let query = sqlx::query!(
-        "-- store::add_refused_result
-         SELECT FROM add_refused_result($1, $2, $3, $4)",
+        "-- store::add_result_for_file
+         SELECT FROM add_result_for_file($1, $2, $3, $4)",
         job,
         route,
         rules,
-        storable::text(words)
+        refusal.map(storable::text)
     );
     run_and_judge!(pool, ACT, query).map(drop)
 }

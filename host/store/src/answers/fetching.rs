@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use time::OffsetDateTime;
 use uuid::Uuid;
-use waybill_rules::job::facts::{Entry, Sha256};
+use waybill_rules::job::facts::Entry;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -18,7 +18,9 @@ pub struct Round {
     pub destination: Uuid,
     /// A person has asked for it.
     pub was_requested: bool,
-    token: Uuid,
+    /// It only reads the files that another destination has stored for this one.
+    pub only_reads: bool,
+    pub(super) token: Uuid,
 }
 
 /// Claims a round that is due, if there is one. `served` lists this host's destinations, each with the digest of its
@@ -28,14 +30,15 @@ pub async fn claim(pool: &Pool, served: &[(Uuid, String)], lease: Duration) -> R
     let token = Uuid::new_v4();
     let query = sqlx::query!(
         "-- store::claim_answer_folder
-         SELECT destination, was_requested FROM claim_answer_folder($1, $2, $3, make_interval(secs => $4))",
+         SELECT destination, was_requested, only_reads FROM claim_answer_folder($1, $2, $3, make_interval(secs => $4))",
         &destinations,
         &digests,
         token,
         lease.as_secs_f64()
     );
     let row = run!(pool, "claim_answer_folder", query.fetch_one)?;
-    Ok(row.destination.map(|destination| Round { destination, was_requested: row.was_requested == Some(true), token }))
+    let (was_requested, only_reads) = (row.was_requested == Some(true), row.only_reads == Some(true));
+    Ok(row.destination.map(|destination| Round { destination, was_requested, only_reads, token }))
 }
 
 pub async fn renew(pool: &Pool, round: Round, lease: Duration) -> Result<(), StoreError> {
@@ -51,16 +54,21 @@ pub async fn renew(pool: &Pool, round: Round, lease: Duration) -> Result<(), Sto
 }
 
 /// Ends a round. `problem` says why it could not fetch everything.
+///
+/// A round that only reads clears no problem, because it has not tried the server. If it fails, it keeps its lease, so
+/// that the next try does not follow at once.
 pub async fn finish(pool: &Pool, round: Round, problem: Option<&str>) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::finish_answer_folder
          UPDATE answer_folders
-         SET token = NULL, expires_at = NULL, problem = $3,
-             problem_since = CASE WHEN $3::text IS NOT NULL THEN coalesce(problem_since, clock_timestamp()) END
+         SET token = NULL, expires_at = CASE WHEN $4 AND $3::text IS NOT NULL THEN expires_at END,
+             problem = coalesce($3, CASE WHEN $4 THEN problem END),
+             problem_since = CASE WHEN $3 IS NOT NULL THEN coalesce(problem_since, clock_timestamp()) WHEN $4 THEN problem_since END
          WHERE destination_id = $1 AND token = $2",
         round.destination,
         round.token,
-        problem.map(storable::text)
+        problem.map(storable::text),
+        round.only_reads
     );
     run!(pool, "finish_answer_folder", query.execute).map(drop)
 }
@@ -87,6 +95,16 @@ pub async fn note_silence(pool: &Pool, round: Round, digest: &str) -> Result<(),
         digest
     );
     run!(pool, "note_silence", query.execute).map(drop)
+}
+
+/// Returns a time by which all earlier answers had been fetched, or the present if the folder was never listed.
+pub async fn fetched_until(pool: &Pool, round: Round) -> Result<OffsetDateTime, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::answers_fetched_until
+           SELECT least(listed_at, problem_since, clock_timestamp()) AS "until!" FROM answer_folders WHERE destination_id = $1"#,
+        round.destination
+    );
+    run!(pool, "answers_fetched_until", query.fetch_one)
 }
 
 /// The result of [`note_listing`].
@@ -135,49 +153,6 @@ pub async fn note_listing(pool: &Pool, round: Round, digest: &str, files: &[Entr
     run!(pool, "note_answer_listing", query.fetch_one)
 }
 
-/// The stored content of an answer.
-pub struct StoredContent {
-    pub upload: Uuid,
-    pub bytes: u64,
-    pub sha256: Sha256,
-}
-
-/// Records a fetched file as an answer, unless another round has done so. `content` is `None` if it was too large to
-/// fetch.
-///
-/// If a restore has lost a refusal, its placeholder keeps the original time. A file that the partner wrote before that
-/// refusal is dated just before it. Otherwise an older acceptance would seem to come later, and to contradict the
-/// refusal.
-pub async fn add_answer(
-    pool: &Pool,
-    round: Round,
-    file: &Entry,
-    listed_at: OffsetDateTime,
-    content: Option<&StoredContent>,
-) -> Result<(), StoreError> {
-    let query = sqlx::query!(
-        "-- store::add_answer
-         INSERT INTO answers AS known (id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, upload_id, bytes, sha256)
-         SELECT gen_random_uuid(), tenant_id, id, $2, $3, $4,
-                least($5, (SELECT min(listed_at) - interval '1 microsecond' FROM answers AS lost
-                           WHERE destination_id = $1 AND needs_person AND outcome = 'unreadable' AND lost.rules IS NULL
-                             AND added_by IS NULL AND $4::bigint BETWEEN 0 AND listed_modified - 1)),
-                $6, $7, $8
-         FROM destinations WHERE id = $1
-         ON CONFLICT (destination_id, name, listed_bytes, listed_modified) DO UPDATE
-         SET upload_id = excluded.upload_id, bytes = excluded.bytes, sha256 = excluded.sha256 WHERE known.upload_id IS NULL",
-        round.destination,
-        file.name,
-        stored_form(file.bytes),
-        stored_form(file.modified),
-        listed_at,
-        content.map(|content| content.upload),
-        content.map(|content| content.bytes.cast_signed()),
-        content.map(|content| content.sha256.0.as_slice())
-    );
-    run!(pool, "add_answer", query.execute).map(drop)
-}
-
 /// Schedules a check of the partner's server for each job whose answers have a new result.
 pub async fn request_checks(pool: &Pool) -> Result<(), StoreError> {
     let query = sqlx::query!(
@@ -188,6 +163,6 @@ pub async fn request_checks(pool: &Pool) -> Result<(), StoreError> {
 }
 
 /// Converts a size or a time to its stored form, in which -1 means that the server reports none.
-fn stored_form(value: Option<u64>) -> i64 {
+pub(super) fn stored_form(value: Option<u64>) -> i64 {
     value.and_then(|value| i64::try_from(value).ok()).unwrap_or(-1)
 }

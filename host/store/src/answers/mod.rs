@@ -5,6 +5,7 @@
 pub mod adding;
 pub mod api_results;
 pub mod decisions;
+pub mod downloads;
 pub mod fetching;
 pub mod mentions;
 pub mod notices;

@@ -109,12 +109,12 @@ pub async fn list(pool: &Pool, tenants: &[Uuid], filter: Filter, most: u16) -> R
            WITH page AS (SELECT coalesce((SELECT listed_at FROM answers WHERE tenant_id = ANY ($1) AND id = $4), 'infinity') AS until)
            SELECT id AS "id!" FROM unnest($1::uuid[]) AS own, LATERAL (
                (SELECT id, listed_at FROM answers
-                WHERE NOT $3 AND rereads IS NULL
+                WHERE NOT $3 AND rereads IS NULL AND NOT is_hidden
                   AND $2::uuid IS NULL AND tenant_id = own AND (listed_at, id) < ((SELECT until FROM page), coalesce($4, own))
                 ORDER BY listed_at DESC, id DESC LIMIT $5)
                UNION ALL
                (SELECT id, listed_at FROM answers
-                WHERE NOT $3 AND rereads IS NULL
+                WHERE NOT $3 AND rereads IS NULL AND NOT is_hidden
                   AND destination_id = $2 AND tenant_id = own AND (listed_at, id) < ((SELECT until FROM page), coalesce($4, own))
                 ORDER BY listed_at DESC, id DESC LIMIT $5)
                UNION ALL
@@ -140,7 +140,8 @@ pub async fn with_id_in(
 ) -> Result<Vec<FetchedAnswer>, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::answers_with_id_in
-         SELECT id FROM answers WHERE tenant_id = $1 AND id BETWEEN $2 AND $3 AND coalesce(destination_id = ANY ($4), true) LIMIT 2",
+         SELECT id FROM answers
+         WHERE tenant_id = $1 AND id BETWEEN $2 AND $3 AND coalesce(destination_id = ANY ($4), true) AND NOT is_hidden LIMIT 2",
         tenant,
         ids.start(),
         ids.end(),
@@ -198,6 +199,9 @@ pub struct AnswerPart {
     pub part: u32,
     /// The identifier by which the partner names the delivery. Null if it names only rows.
     pub quoted: Option<String>,
+    /// The kind of document that an X12 acknowledgment names, such as `IN` for invoices.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub functional_group: Option<String>,
     /// Its result for the whole file, and the partner's code for that result.
     pub result: Option<AnswerResult>,
     pub code: Option<String>,
@@ -257,6 +261,7 @@ pub async fn parts(pool: &Pool, answer: Option<Uuid>, jobs: &[Uuid], most: u16) 
         r#"-- store::answer_parts
            SELECT jsonb_build_object(
                       'answer', answer.id, 'answer_name', name, 'fetched_at', listed_at, 'part', number, 'quoted', quote, 'result', file_result,
+                      'functional_group', functional_group,
                       'code', file_code, 'named_rows', named_rows, 'refused_rows', refusals, 'job', job_id,
                       'notices', (SELECT count(*) FROM answer_notices WHERE part_id = part.id),
                       'refused_groups', (SELECT count(*) FROM answer_rows WHERE part_id = part.id AND result <> 'accepted' AND result = 'refused' AND is_group),

@@ -3,6 +3,8 @@
 //! A reading is one pass of a reader over an answer, and a finding is one thing that the reader reports, such as "row 7
 //! is refused". No finding counts before [`finish`] has committed.
 
+use std::time::Duration;
+
 use uuid::Uuid;
 use waybill_rules::answers::AnswerRules;
 use waybill_rules::answers::returns::{Amount, SentPayment};
@@ -26,6 +28,12 @@ pub struct UnreadAnswer {
     pub page_bytes: Vec<i64>,
     /// This is the temporary entry for a second reading of a stored answer, after its reader was changed.
     pub is_rereading: bool,
+    /// Other destinations have copies of its file.
+    pub is_shared: bool,
+    /// It was read already, and does not count until the other copies are read too.
+    pub is_waiting: bool,
+    /// The time since Waybill first saw it.
+    pub age: Duration,
 }
 
 /// Returns the answers that have not been read to their end, oldest first, followed by the second readings. Unreadable
@@ -34,15 +42,16 @@ pub struct UnreadAnswer {
 pub async fn unread(pool: &Pool, round: Round, digest: &str) -> Result<Vec<UnreadAnswer>, StoreError> {
     const ACT: &str = "unread_answers";
     let query = sqlx::query!(
-        "-- store::unread_answers
-         SELECT id, name, page_bytes, rereads,
+        r#"-- store::unread_answers
+         SELECT id, name, page_bytes, rereads, EXISTS (SELECT FROM other_copies(id)) AS "is_shared!",
+                pending_end IS NOT NULL AS "is_waiting!", extract(epoch FROM clock_timestamp() - listed_at)::bigint AS "age!",
                 describe_upload(coalesce(upload_id, (SELECT upload_id FROM answers AS kept WHERE id = answers.rereads))) AS content
          FROM answers
          WHERE destination_id = $1 AND (needs_person OR read_at IS NULL)
            AND (read_at IS NULL OR (outcome = 'unreadable' AND CASE
-                   -- An answer that a restore has lost is read once it is fetched again.
+                   -- A lost answer is read once it is fetched again.
                    WHEN rules IS NULL THEN upload_id IS NOT NULL ELSE $2 OR rules ->> 'digest' <> $3 END))
-         ORDER BY rereads IS NOT NULL, listed_at",
+         ORDER BY rereads IS NOT NULL, listed_at"#,
         round.destination,
         round.was_requested,
         digest
@@ -57,6 +66,9 @@ pub async fn unread(pool: &Pool, round: Round, digest: &str) -> Result<Vec<Unrea
             page_bytes: row.page_bytes.unwrap_or_default(),
             content,
             is_rereading: row.rereads.is_some(),
+            is_shared: row.is_shared,
+            is_waiting: row.is_waiting,
+            age: Duration::from_secs(row.age.try_into().unwrap_or_default()),
         })
     })
     .collect()
@@ -100,7 +112,8 @@ pub struct RecordedFinding {
     pub subject: String,
     /// The digest of the partner's identifier for the row or group.
     pub digest: Option<Uuid>,
-    /// The partner's identifier for the row or group, as text. It is left out for a row that is simply accepted.
+    /// The partner's identifier for the row or group, as text. It is left out for a row that is simply accepted, unless
+    /// the file is shared with other destinations.
     pub words: Option<Vec<String>>,
     /// The number of rows, if the subject is `count` or `total`.
     pub counted: Option<i64>,
@@ -116,6 +129,8 @@ pub struct RecordedFinding {
     pub tied_by: Option<String>,
     /// Why it could not be matched.
     pub why_untied: Option<String>,
+    /// The kind of document that an X12 acknowledgment names beside `quote`.
+    pub functional_group: Option<String>,
 }
 
 /// The identifiers in a record that may be about one of our rows.
@@ -210,8 +225,29 @@ pub async fn keep_text(pool: &Pool, reading: Reading, upload: Uuid) -> Result<()
 /// How a reading has ended.
 #[derive(Debug, Clone)]
 pub enum ReadingEnd {
-    Read { is_answer: bool, reader_digest: Sha256, signed_by: Option<String>, was_encrypted: bool },
-    Unreadable { why: String },
+    Read {
+        is_answer: bool,
+        reader_digest: Sha256,
+        signed_by: Option<String>,
+        was_encrypted: bool,
+    },
+    Unreadable {
+        why: String,
+    },
+    /// It is unreadable, and nothing in it points to this destination. It needs nobody if it is wholly another's.
+    Unrecognized {
+        why: String,
+    },
+}
+
+/// Lets an answer that waits for other destinations count. Returns false if it must still wait.
+pub async fn conclude(pool: &Pool, answer: Uuid) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::conclude_readings
+           SELECT conclude_readings($1) AS "concluded!""#,
+        answer
+    );
+    run_and_judge!(pool, "conclude_readings", query)
 }
 
 /// Ends a reading. Its findings then count, or are discarded if the file is unreadable or is not an answer. Returns
@@ -223,6 +259,7 @@ pub async fn finish(pool: &Pool, reading: Reading, end: &ReadingEnd) -> Result<b
             (outcome, None, Some(reader_digest.0.as_slice()), signed_by.as_deref(), *was_encrypted)
         }
         ReadingEnd::Unreadable { why } => ("unreadable", Some(storable::text(why)), None, None, false),
+        ReadingEnd::Unrecognized { why } => ("unrecognized", Some(storable::text(why)), None, None, false),
     };
     let query = sqlx::query_scalar!(
         r#"-- store::finish_reading

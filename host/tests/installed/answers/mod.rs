@@ -5,6 +5,7 @@ mod added;
 mod backlog;
 pub(super) mod converted;
 mod doubts;
+mod downloads;
 mod fetching;
 mod judged;
 mod labels;
@@ -20,6 +21,7 @@ mod returns;
 mod sepa;
 mod several;
 mod shared_account;
+mod shared_folders;
 mod told;
 
 use waybill_tests::SftpPartner;

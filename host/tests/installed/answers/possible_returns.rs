@@ -30,6 +30,24 @@ fn status(refused: &[&str]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_credit_that_quotes_our_id_in_a_reference_or_across_two_lines_needs_a_person() -> anyhow::Result<()> {
+    let acme = sepa().await?;
+    let _host = acme.host().await?;
+    acme.delivered("first").await?;
+    let texts = [
+        "<Strd><CdtrRefInf><Ref>R-1001</Ref></CdtrRefInf></Strd>",
+        "<Ustrd>EREF+R-10</Ustrd><Ustrd>01SVWZ+Back</Ustrd>",
+    ];
+    for (text, count) in texts.into_iter().zip(1..) {
+        let credit = notification(&[&format!("CRDT RCDT ESCT 10 NOTPROVIDED <RmtInf>{text}</RmtInf>")]);
+        answer(&acme, &format!("return-{count}.xml"), credit).await?;
+        assert_eq!(acme.count("answers WHERE needs_person"), count);
+    }
+    acme.run("waybill row find R-1001").says(0, &[POSSIBLE]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_reversed_and_repeated_booking_is_not_counted_as_a_return() -> anyhow::Result<()> {
     let acme = sepa().await?;
     let _host = acme.host().await?;

@@ -8,7 +8,7 @@ use crate::rows::{add, ids, payments};
 
 const HEADER: &str = "file,row,result,reason\n";
 
-fn interchange(group: &str, set: &str, body: &str) -> String {
+pub(super) fn interchange(group: &str, set: &str, body: &str) -> String {
     let segments = body.matches('~').count() + 2;
     format!(
         "ISA*00*          *00*          *ZZ*THEY           *ZZ*WE             *260612*1200*^*00501*000000001*0*P*:~\

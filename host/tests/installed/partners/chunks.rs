@@ -153,6 +153,22 @@ async fn a_failed_chunk_is_repeated_but_a_complete_size_never_outweighs_an_error
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_staged_chunk_survives_throttling_a_broken_connection_and_a_lost_reply() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[]).await?;
+    let api = HttpsApi::start(&acme).await?;
+    add(&acme, &api, "tus", TUS_ROUTES)?;
+    let _host = acme.serve(&["tus"]).await?;
+    let faults = [(When::Before, Fault::Status(429)), (When::Before, Fault::Cut), (When::After, Fault::Cut)];
+    for (upload, (when, fault)) in faults.into_iter().enumerate() {
+        at_offset(&api, when, "10", fault);
+        let key = format!("day-{upload}");
+        acme.ok(&format!("waybill job create --destination tus --key {key} --wait"));
+        assert_eq!((offsets(&api, upload).as_str(), api.imports(&key)), ("0 10 10 20", vec![CSV.into()]));
+    }
+    Ok(())
+}
+
 /// From the time that the returned flag is set, the status route calls this upload complete.
 fn completes_early(api: &HttpsApi, upload: usize) -> Arc<AtomicBool> {
     let is_complete = Arc::<AtomicBool>::default();

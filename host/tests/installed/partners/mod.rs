@@ -13,6 +13,7 @@ mod key_changes;
 mod logins;
 mod many_destinations;
 mod old_servers;
+mod ordinary_apis;
 mod outages;
 mod partner_add;
 mod resuming;

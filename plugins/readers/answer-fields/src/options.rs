@@ -48,6 +48,8 @@ pub struct Options {
     pub record_fields: Vec<Field>,
     pub file_fields: Vec<Field>,
     pub(crate) by_position: bool,
+    /// The host sets it if the bundle gives a blank result a meaning.
+    pub(crate) has_blank_results: bool,
 }
 
 pub struct List {
@@ -82,6 +84,7 @@ impl Options {
             record_fields: fields(settings, &OF_RECORD)?,
             file_fields: fields(settings, &OF_FILE)?,
             by_position: settings.yes_or_no("by_position", false)?,
+            has_blank_results: settings.yes_or_no("blank_results", false)?,
         };
         options.check().map(|()| options)
     }

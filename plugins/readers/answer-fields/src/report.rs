@@ -137,6 +137,8 @@ impl Report<'_> {
     fn statement(&self, list: &List, name: &Word, record: Values<'_>, place: Place) -> Result<Statement, Failure> {
         let code = if list.verdict.is_some() {
             record.pieces("result_field").into_iter().next()
+        } else if self.options.has_blank_results && record.pieces("result_field").is_empty() {
+            Some(Piece::literal(name.slice(0..0)))
         } else {
             record.required("result_field")?.cloned()
         };

@@ -38,6 +38,8 @@ pub struct Options {
     pub quotes: Option<bool>,
     pub skip_lines: u32,
     pub ends_with_line_break: bool,
+    /// The host sets it if the bundle gives a blank result a meaning.
+    pub has_blank_results: bool,
 }
 
 impl Options {
@@ -94,6 +96,7 @@ impl Options {
             quotes: settings.setting("quotes").map(|_| settings.yes_or_no("quotes", true)).transpose()?,
             skip_lines: settings.parsed("skip_lines")?.unwrap_or(0),
             ends_with_line_break,
+            has_blank_results: settings.yes_or_no("blank_results", false)?,
         };
         let quotes_rows = !options.row_columns.is_empty() || options.line_column.is_some();
         if options.by_position && quotes_rows {

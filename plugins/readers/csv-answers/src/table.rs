@@ -34,6 +34,7 @@ pub struct Table {
     /// In lower case.
     result_words: BTreeSet<String>,
     ends_with_line_break: bool,
+    has_blank_results: bool,
 }
 
 impl Table {
@@ -68,6 +69,7 @@ impl Table {
             fewest_fields: first.fields.len(),
             result_words: options.meanings().into_iter().map(|meaning| meaning.code).collect(),
             ends_with_line_break: options.ends_with_line_break,
+            has_blank_results: options.has_blank_results,
         })
     }
 
@@ -89,7 +91,10 @@ impl Table {
             );
         }
         let code = match &self.code {
-            Code::Column(index) => field(*index, "the result")?,
+            Code::Column(index) => match record.fields.get(*index) {
+                Some(word) if self.has_blank_results => word,
+                _ => field(*index, "the result")?,
+            },
             Code::Header(word) => word,
         };
         let key = self.key.iter().map(|index| field(*index, "the row's key")).collect::<Result<Vec<_>, _>>();

@@ -32,7 +32,7 @@ pub fn of_interchange(segment: &Segment) -> Result<Finding, Failure> {
 /// A 997 or a 999.
 pub struct Acknowledgment {
     sets: Sets,
-    /// Our group's control number, from AK1 until AK9.
+    /// Our group's functional identifier and control number, from AK1 until AK9.
     delivery: Option<Word>,
     /// A set's control number, from its AK2 until its result.
     set: Option<Word>,
@@ -59,7 +59,7 @@ impl Acknowledgment {
     /// Takes a segment between ST and SE.
     pub fn take(&mut self, segment: &Segment, findings: &mut Findings) -> Result<(), Failure> {
         match (segment.id.as_str(), &self.delivery, &self.set) {
-            ("AK1", None, None) if !self.has_result => self.delivery = Some(segment.control_number(2)?),
+            ("AK1", None, None) if !self.has_result => self.delivery = Some(acknowledged_group(segment)?),
             ("AK2", Some(_), None) => self.set = Some(segment.word(2)?),
             ("AK3" | "AK4" | "IK3" | "IK4" | "CTX", Some(_), Some(_)) => {
                 if self.errors.len() < MOST_ERRORS {
@@ -112,6 +112,18 @@ impl Acknowledgment {
     pub fn finish(self) -> Result<(), Failure> {
         if self.has_result { Ok(()) } else { Err("the acknowledgment ends without its result, AK9".into()) }
     }
+}
+
+/// The text from AK101 to AK102, such as `SH*17`, which the host splits. If they are malformed, it is only AK102.
+fn acknowledged_group(segment: &Segment) -> Result<Word, Failure> {
+    let (code, number) = (segment.text(1), segment.text(2));
+    let is_code = code.len() == 2 && code.starts_with(|first: char| first.is_ascii_alphabetic());
+    if !is_code || !number.bytes().all(|byte| byte.is_ascii_digit()) {
+        return segment.control_number(2);
+    }
+    let offset = |word: &Word| usize::try_from(word.span().at - segment.whole.span().at).unwrap_or_default();
+    let (first, last) = (segment.word(1)?, segment.word(2)?);
+    Ok(segment.whole.slice(offset(&first)..offset(&last) + last.bytes().len()))
 }
 
 fn is_acceptance(code: &Word) -> bool {

@@ -20,12 +20,12 @@ fn the_samples_are_read() {
     assert_eq!(read(&TA1.replace("A*000", "R*025"), &[]), "17 file: R refused (TA1*000000017*260402*0915*R*025)");
     assert_eq!(
         read(PARTLY_ACCEPTED, &[]),
-        "17 group 0001: A accepted | 17 group 0002: R refused (AK5*R*5; AK3*NM1*8**8; AK4*9*67*7*X1) | \
-         17 file: P partly accepted (AK9*P*2*2*1)"
+        "HC*17 group 0001: A accepted | HC*17 group 0002: R refused (AK5*R*5; AK3*NM1*8**8; AK4*9*67*7*X1) | \
+         HC*17 file: P partly accepted (AK9*P*2*2*1)"
     );
     assert_eq!(
         read(REFUSED, &[("sets", "rows")]),
-        "18 row 0001: R refused (IK5*R*5; IK3*CLM*22*2300*8; IK4*2*782*1) | 18 file: R refused (AK9*R*1*1*0)"
+        "HC*18 row 0001: R refused (IK5*R*5; IK3*CLM*22*2300*8; IK4*2*782*1) | HC*18 file: R refused (AK9*R*1*1*0)"
     );
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use waybill_rules::answers::x12::is_functional_group;
 use waybill_rules::answers::{AnswerPattern, AnswerResult, TieBy};
 use waybill_rules::job::facts::Sha256;
 use waybill_rules::keeping::KeepingRules;
@@ -35,6 +36,9 @@ pub struct AnswerTerms {
     /// The allowed ways to match an answer to a delivery. `None` allows all of them.
     pub tie_by: Option<Vec<TieBy>>,
     pub query: Option<String>,
+    /// The X12 functional group that the bundle sends, if its template does not show that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub functional_group: Option<String>,
     pub accepts_unnamed_rows: bool,
     /// The partner's result codes in upper case, with their meanings. They add to the reader's, and take precedence.
     pub meanings: BTreeMap<String, AnswerResult>,
@@ -88,6 +92,22 @@ impl AnswerTerms {
         ))
     }
 
+    /// True if a row that an answer does not name can count as accepted.
+    pub const fn accepts_by_default(&self) -> bool {
+        self.accepts_unnamed_rows || self.accepts_by_silence
+    }
+
+    /// The reader's settings. A built-in reader is also told if a blank result means "received".
+    pub fn reader_options(&self) -> BTreeMap<String, String> {
+        let takes_blanks = self.meanings.contains_key("") && self.reader.builtin().is_some();
+        let blanks = takes_blanks.then(|| ("blank_results".to_owned(), "yes".to_owned()));
+        self.options.clone().into_iter().chain(blanks).collect()
+    }
+
+    pub fn reads_x12(&self) -> bool {
+        self.reader.builtin().is_some_and(|builtin| builtin.name == "x12")
+    }
+
     pub fn ways_to_tie(&self) -> &[TieBy] {
         self.tie_by.as_deref().unwrap_or(&TieBy::ALL)
     }
@@ -109,6 +129,7 @@ pub(crate) struct WrittenAnswers {
     read_seconds: Option<u64>,
     tie_by: Option<Vec<TieBy>>,
     query: Option<String>,
+    functional_group: Option<String>,
     unnamed_rows: Option<String>,
     silence: Option<String>,
     rows_by: Option<RowsBy>,
@@ -184,6 +205,12 @@ impl WrittenAnswers {
             let what = "`silence` can only be \"accepted\", for a partner that writes only when something is wrong; otherwise leave it out";
             return Err(("silence", what.to_owned()));
         }
+        let is_x12 = reader.builtin().is_some_and(|builtin| builtin.name == "x12");
+        if self.functional_group.as_ref().is_some_and(|code| !is_x12 || !is_functional_group(code)) {
+            let what =
+                "`functional_group` is for the reader x12, and is the code in GS01 of your files, such as \"IN\"";
+            return Err(("functional_group", what.to_owned()));
+        }
         let keep_seconds = KeepingRules::seconds_of(self.keep.as_deref().unwrap_or("90d"))
             .map_err(|_| ("keep", "`keep` must be a duration of up to ten years, such as \"90d\"".to_owned()))?;
         let reads_returns =
@@ -208,6 +235,7 @@ impl WrittenAnswers {
             route: self.route,
             tie_by: self.tie_by,
             query: self.query,
+            functional_group: self.functional_group,
             accepts_unnamed_rows: self.unnamed_rows.is_some(),
             unpack: self.unpack,
             signed_by: self.signed_by,
@@ -226,8 +254,8 @@ impl WrittenAnswers {
             ("refused", AnswerResult::Refused, &self.refused),
         ] {
             for word in words.iter().map(|word| word.trim()) {
-                if word.is_empty() {
-                    return Err((key, format!("`{key}` has an empty value; remove it")));
+                if word.is_empty() && result != AnswerResult::Received {
+                    return Err((key, format!("`{key}` has an empty value; a blank result can only be `received`")));
                 }
                 if word == EVERY_OTHER_WORD && result == AnswerResult::Accepted {
                     let what = format!(

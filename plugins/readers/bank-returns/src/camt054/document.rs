@@ -46,7 +46,12 @@ impl Field {
             b"/Refs/MndtId" => Self::Mandate,
             b"/RtrInf/Rsn/Cd" | b"/RtrInf/Rsn/Prtry" => Self::ReasonCode,
             b"/RtrInf/AddtlInf" => Self::Reason,
-            b"/AddtlNtryInf" | b"/AddtlTxInf" | b"/RmtInf/Ustrd" => Self::Remark,
+            b"/AddtlNtryInf"
+            | b"/AddtlTxInf"
+            | b"/RmtInf/Ustrd"
+            | b"/RmtInf/Strd/CdtrRefInf/Ref"
+            | b"/RmtInf/Strd/RfrdDocInf/Nb"
+            | b"/RmtInf/Strd/AddtlRmtInf" => Self::Remark,
             b"/Amt" => Self::Amount,
             b"/Amt/@Ccy" => Self::Currency,
             b"/AmtDtls/InstdAmt/Amt" => Self::InstructedAmount,

@@ -2,6 +2,7 @@
 
 use waybill_rules::answers::identifiers::mentioned_in;
 use waybill_rules::answers::returns::{Amount, BankEntry, EntryKind};
+use waybill_rules::answers::x12::split_functional_group;
 use waybill_rules::answers::{
     AnswerResult, Finding, MOST_REASON_CHARACTERS, MOST_WORD_BYTES, RecordKind, Subject, means_warning,
 };
@@ -79,7 +80,10 @@ pub(super) fn check(mut found: reported::Finding, number: u64, meanings: &Meanin
 fn statement(found: reported::Finding, is_notice: bool, at: Location, meanings: &Meanings) -> Result<Finding, String> {
     let delivery = at.optional_word(found.delivery, "the delivery")?;
     let subject = subject(found.subject, at)?;
-    let code = at.optional_word(found.code, "the result")?;
+    let code = match found.code {
+        Some(code) if code.trim().is_empty() && meanings.of_listed_word("").is_some() => Some(String::new()),
+        code => at.optional_word(code, "the result")?,
+    };
     let (meaning, is_notice) = match (&code, found.verdict, &subject) {
         (Some(code), verdict, _) => meanings.of_statement(code, verdict, is_notice),
         (None, Some(verdict), _) => (Some(result_of(verdict)), is_notice && verdict != Verdict::Refused),
@@ -111,8 +115,11 @@ fn statement(found: reported::Finding, is_notice: bool, at: Location, meanings: 
         (Some(result), _) => result,
     };
     let is_notice = is_notice && !matches!(subject, Subject::Count(_));
+    let split = delivery.as_deref().filter(|_| meanings.names_functional_groups).and_then(split_functional_group);
+    let (functional_group, number) = split.unzip();
     Ok(Finding {
-        delivery,
+        delivery: number.or(delivery),
+        functional_group,
         subject,
         code,
         result,
@@ -174,7 +181,7 @@ fn bank_entry(
     let is_only_text = matches!(found.subject, reported::Subject::File)
         && matches!(entry.kind, reported::EntryKind::Possible | reported::EntryKind::Other);
     // The whole text is searched, although only its beginning is kept as the reason.
-    let mentions = if is_only_text { Vec::from_iter(mentioned_in(&found.reason.join(" "))) } else { Vec::new() };
+    let mentions = if is_only_text { Vec::from_iter(mentioned_in(&found.reason)) } else { Vec::new() };
     if is_only_text && mentions.is_empty() {
         return Ok(None);
     }
