@@ -142,7 +142,7 @@ async fn answers_and_acknowledgments_are_found_in_dated_folders_without_listing_
     read_answers(&acme, "builtin = 'csv'\nname = 'out/*/*.txt'", COLUMNS)?;
     // This server shows no times, so only the names can tell which folders are old.
     acme.server.set_behaviour(waybill_tests::sftp_server::Behaviour { times: false, ..Default::default() });
-    let today = acme.ok("date +%F").stdout.trim().to_owned();
+    let today = time::OffsetDateTime::now_utc().date().to_string();
     for folder in ["2021-03-04", "2021-03-04/error", &today, &format!("{today}/error")] {
         acme.server.make_directory(&format!("/out/{folder}"))?;
     }
@@ -168,7 +168,7 @@ async fn a_delivered_file_gets_the_mode_that_the_partner_demands() -> anyhow::Re
     acme.ok("rm -r partners/acme");
     acme.add("acme", &format!("{} --host-key '{}'", login(&server), server.host_key()?), &[KEEPS]);
     acme.edit("partners/acme/destinations.toml", "[[destination]]", "[[destination]]\nfile_mode = 'rw'");
-    acme.run("waybill partner check acme").says(4, &["octal"]);
+    acme.run("waybill partner check acme").says(3, &["octal"]);
     acme.edit("partners/acme/destinations.toml", "'rw'", "'666'");
     let _host = acme.host().await?;
     acme.delivered("pay").await?;

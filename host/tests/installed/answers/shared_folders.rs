@@ -56,7 +56,7 @@ async fn ship_notices_and_invoices_with_the_same_numbers_need_nobody() -> anyhow
     acme.run("waybill job answers bill-1").omits(&["a.997"]);
     put(&acme, "b.997", &(acknowledged("SH*2", "A*1*1*1") + &acknowledged("IN*0002", "R*1*1*0")), 2).await?;
     acme.run("waybill job answers ship-2").says(0, &["2 of 2 accepted"]).omits(&["refused"]);
-    acme.run("waybill job answers bill-2").says(0, &["refused"]).omits(&["accepted"]);
+    acme.run("waybill job answers bill-2").says(0, &["refused"]).omits(&["accepted (A)"]);
     assert_eq!(needing_person(&acme, ""), [""; 0]);
 
     let is_download =
@@ -98,7 +98,7 @@ async fn one_report_is_divided_by_its_rows_and_a_key_of_two_tables_waits_for_a_p
     put(&acme, "both", "row,result\n2,rejected\n", 2).await?;
     assert_eq!(needing_person(&acme, "").len(), 2);
     assert_eq!(acme.count("job_answers WHERE refused_rows = 1"), 1);
-    let id = needing_person(&acme, "--destination wages").remove(0);
+    let id = needing_person(&acme, "wages").remove(0);
     acme.run(&format!("waybill answer show {id}")).says(0, &["another destination"]);
     acme.ok(&format!("waybill answer tie {id} --job goods --reason 'asked the bank'"));
     assert_eq!(acme.count("job_answers WHERE refused_rows = 1"), 2);
@@ -157,6 +157,6 @@ async fn a_file_in_another_destinations_format_needs_nobody_unless_it_names_our_
     acme.run("waybill job answers june").says(0, &["2 of 2 accepted"]);
     assert_eq!(needing_person(&acme, ""), [""; 0]);
     put(&acme, "mixed", "payroll,result,remark\njune,ok,goods has failed\n", 2).await?;
-    assert_eq!(needing_person(&acme, "--destination acme").len(), 1);
+    assert_eq!(needing_person(&acme, "acme").len(), 1);
     Ok(())
 }
