@@ -284,6 +284,8 @@ CREATE TABLE answer_parts (
     decided_at timestamp with time zone,
     -- An X12 acknowledgment names this kind of document beside its control number, such as IN for invoices.
     functional_group text,
+    -- It was left to a person because it may also be about another destination that reads the folder.
+    is_contested boolean DEFAULT false NOT NULL,
     CONSTRAINT ck_answer_parts_tied CHECK ((((job_id IS NULL) = (tied_by IS NULL)) AND ((job_id IS NULL) = (why_untied IS NOT NULL)))),
     CONSTRAINT ck_answer_parts_why CHECK ((why_untied = ANY (ARRAY['fits_none'::text, 'fits_several'::text, 'names_nothing'::text, 'repeated'::text, 'other_rows'::text, 'after_loss'::text, 'other_amount'::text, 'unproven_return'::text, 'unclear'::text, 'skipped'::text, 'mentioned'::text])))
 );
@@ -341,6 +343,8 @@ CREATE TABLE answer_rows (
     -- The key of a refused row that the partner names by a label. It is empty until a balance has found it, and is
     -- removed with the answer's content.
     row_key text[],
+    -- Another destination that reads the folder has sent a row with this identifier, and has not read the file itself.
+    fits_absent_rival boolean,
     CONSTRAINT ck_answer_rows_result CHECK ((result = ANY (ARRAY['received'::text, 'accepted'::text, 'refused'::text])))
 );
 ALTER TABLE answer_rows ADD CONSTRAINT answer_rows_pkey PRIMARY KEY (part_id, number);
@@ -1576,6 +1580,7 @@ ALTER TABLE looks ADD CONSTRAINT pk_looks PRIMARY KEY (job_id, attempt_id);
 CREATE INDEX ix_looks_next ON looks USING btree (destination_id, purpose, next_at) WHERE (ended_at IS NULL);
 CREATE INDEX ix_looks_outcome ON looks USING btree (next_at) WHERE ((ended_at IS NULL) AND (purpose = 'outcome'::text));
 CREATE INDEX ix_looks_unclear_answers ON looks USING btree (job_id) WHERE (last_found ? 'not_understood'::text);
+CREATE INDEX ix_looks_unread_answers ON looks USING btree (job_id) WHERE (last_found ? 'unread'::text);
 ALTER TABLE looks ADD CONSTRAINT fk_looks_job FOREIGN KEY (job_id) REFERENCES export_jobs(id);
 GRANT INSERT (job_id, attempt_id, purpose, next_at, until) ON looks TO waybill_api, waybill_corrector,
     waybill_reconciler, waybill_recovery;
@@ -2789,5 +2794,6 @@ CREATE TYPE finding AS (
 	fitting_jobs uuid[],
 	tied_by text,
 	why_untied text,
-	functional_group text
+	functional_group text,
+	fits_absent_rival boolean
 );

@@ -12,9 +12,12 @@ COMMENT ON COLUMN answers.is_hidden IS 'People cannot see this answer, because i
 COMMENT ON COLUMN answers.vanished_when_read IS 'The server removed the file when it was downloaded, and no reader has taken it for an answer. It is set on one copy for each tenant.';
 CREATE INDEX ix_answers_vanished ON answers (destination_id, listed_at) WHERE vanished_when_read;
 
-ALTER TABLE answer_parts ADD COLUMN functional_group text;
+ALTER TABLE answer_parts ADD COLUMN functional_group text, ADD COLUMN is_contested boolean NOT NULL DEFAULT false;
+COMMENT ON COLUMN answer_parts.is_contested IS 'It was left to a person because it may also be about another destination that reads the folder.';
 COMMENT ON COLUMN answer_parts.functional_group IS 'An X12 acknowledgment names this kind of document beside its control number, such as IN for invoices.';
-ALTER TYPE finding ADD ATTRIBUTE functional_group text;
+ALTER TABLE answer_rows ADD COLUMN fits_absent_rival boolean;
+COMMENT ON COLUMN answer_rows.fits_absent_rival IS 'Another destination that reads the folder has sent a row with this identifier, and has not read the file itself.';
+ALTER TYPE finding ADD ATTRIBUTE functional_group text, ADD ATTRIBUTE fits_absent_rival boolean;
 
 CREATE TABLE answer_downloads (
     destination_id uuid NOT NULL REFERENCES destinations (id),
@@ -34,3 +37,5 @@ COMMENT ON COLUMN answer_downloads.listed_modified IS 'Its time in the listing, 
 COMMENT ON COLUMN answer_downloads.listed_at IS 'When Waybill saw it.';
 COMMENT ON COLUMN answer_downloads.downloader_id IS 'A round of this destination has begun the download.';
 COMMENT ON COLUMN answer_downloads.token IS 'This is the token of that round. Nobody else downloads the file while the round lasts.';
+
+CREATE INDEX ix_looks_unread_answers ON looks (job_id) WHERE last_found ? 'unread';

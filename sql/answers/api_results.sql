@@ -71,12 +71,15 @@ BEGIN
     INSERT INTO awaited_results (job_id, destination_id)
     SELECT DISTINCT about_job, destination FROM answers
     WHERE destination_id = destination AND needs_person AND outcome = 'unreadable' AND about_job IS NOT NULL
+    UNION
+    SELECT about_job, destination FROM answers
+    WHERE destination_id = destination AND (SELECT pending_rows > 0 FROM job_answers WHERE job_id = about_job)
     ON CONFLICT (job_id) DO UPDATE SET since = excluded.since;
     UPDATE awaited_results SET next_at = '-infinity' WHERE destination_id = destination;
 END $$;
 COMMENT ON FUNCTION await_unread_results IS
-    'Makes every missing or unreadable result of a destination due at once. Called for a round that a person has '
-    'requested.';
+    'Makes every missing, unreadable or pending result of a destination due at once. Called for a round that a person '
+    'has requested.';
 GRANT EXECUTE ON FUNCTION await_unread_results TO waybill_worker;
 
 CREATE FUNCTION next_awaited_result(destination uuid, routes text[], pause interval) RETURNS jsonb
@@ -107,6 +110,18 @@ BEGIN
                 OFFSET 0
             )
         );
+        -- While rows are pending, the results are requested again, until the reader's period has ended.
+        IF missing = '{}' THEN
+            CONTINUE WHEN EXISTS (SELECT FROM answers WHERE about_job = job.id AND read_at IS NULL);
+            missing := ARRAY(
+                SELECT route
+                FROM unnest(routes) AS route
+                WHERE route <> 'commit'
+                  AND (SELECT pending_rows > 0 FROM job_answers WHERE job_id = job.id)
+                  AND round_began < awaited.since + (SELECT max(period) FROM active_readers(destination))
+                  AND NOT EXISTS (SELECT FROM answers WHERE about_job = job.id AND outcome = 'unreadable')
+            );
+        END IF;
         -- Stop waiting if nothing is missing, or if the job has failed for good. A failed job that passed the publish
         -- fence keeps waiting until it is purged, because a person may yet correct it to Completed.
         IF missing = '{}' OR job.status = 'Failed' AND (job.publish_intended_at IS NULL OR job.purged_at IS NOT NULL)
@@ -179,13 +194,22 @@ DECLARE
     job public.export_jobs := (SELECT one FROM public.export_jobs AS one WHERE id = of_job);
     answer public.answers;
 BEGIN
-    -- The size and the modification time are -1 (unknown), because the answer comes from no listing.
+    -- The size is -1 (unknown), because the answer comes from no listing. The modification time counts the route's
+    -- results from -1, because there is a further one if rows were pending.
     INSERT INTO public.answers AS known (
         id, tenant_id, destination_id, name, listed_bytes, listed_modified, listed_at, about_job
     )
     VALUES (
-        gen_random_uuid(), job.tenant_id, job.destination_id, public.result_name(job, route), -1, -1, clock_timestamp(),
-        of_job
+        gen_random_uuid(), job.tenant_id, job.destination_id, public.result_name(job, route), -1,
+        (
+            SELECT count(*) - 1
+            FROM public.answers
+            WHERE (destination_id, name, listed_bytes) = (job.destination_id, public.result_name(job, route), -1)
+              AND outcome = 'read'
+              AND route <> 'commit'
+              AND (SELECT pending_rows > 0 FROM public.job_answers WHERE job_id = of_job)
+        ),
+        clock_timestamp(), of_job
     )
     ON CONFLICT (destination_id, name, listed_bytes, listed_modified) DO UPDATE
     SET listed_at = excluded.listed_at, about_job = of_job
@@ -195,13 +219,20 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION answer_for_result IS
     'Returns the answer in which to store a route''s result for a job: a new one, or the existing one if that is '
-    'unreadable. Null if the route has any other answer, because that must not be overwritten.';
+    'unreadable. Null if the route has any other answer and no row is pending, because that must not be overwritten.';
 
 CREATE FUNCTION add_result(of_job uuid, route text, upload uuid, pages bigint[], why_missing text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    answer answers := answer_for_result(of_job, route);
+    answer answers;
 BEGIN
+    -- A result with pending rows is often the same as before.
+    IF NOT EXISTS (
+        SELECT FROM answers JOIN uploads USING (sha256)
+        WHERE (about_job, outcome, uploads.id) = (of_job, 'read', upload) AND starts_with(answers.name, route || '/')
+    ) THEN
+        answer := answer_for_result(of_job, route);
+    END IF;
     IF answer.id IS NULL THEN
         RETURN;
     ELSIF upload IS NOT NULL THEN

@@ -4,8 +4,8 @@
 -- That needs nobody if the decision rested only on what the acceptance has disproved, and no other file has the rows.
 -- In every other case the delivery also needs attention.
 --
--- Two other answers cancel such a decision until a file has taken the rows: the first refusal in a file that was thought
--- lost, and an unmatched acceptance that may be about the file. Both need attention.
+-- Two other answers cancel such a decision until a file has taken the rows: the first refusal in a file that was
+-- thought lost, and an unmatched acceptance that may be about the file. Both need attention.
 
 CREATE FUNCTION last_acceptance_of(of_job uuid) RETURNS timestamptz
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$

@@ -408,6 +408,7 @@ BEGIN
     SET job_id = to_job, tied_by = 'person', why_untied = NULL, decided_by = person, decided_because = reason,
         decided_at = clock_timestamp()
     WHERE id = unmatched[1];
+    PERFORM remove_placeholders(of_answer) FROM answer_parts WHERE id = unmatched[1] AND is_contested;
     PERFORM refresh_answer_status(of_answer);
     PERFORM apply_match_to_copies(answer);
     RETURN 'Tied';

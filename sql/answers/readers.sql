@@ -113,7 +113,8 @@ BEGIN
       AND destination_id = NEW.id
       AND OLD.rules #> '{answers,digest}' IS DISTINCT FROM NEW.rules #> '{answers,digest}'
       AND (
-          (outcome = 'other_kind' AND cardinality(new_keys) > 1)
+          -- Without a digest, the reader had failed, and the file was taken for another destination's.
+          (outcome = 'other_kind' AND (cardinality(new_keys) > 1 OR reader_digest IS NULL))
           OR (has_added AND outcome = 'unreadable' AND dismissed_by <> 'Waybill')
       )
       -- Leave out those that a person has replaced with a readable answer.

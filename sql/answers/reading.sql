@@ -290,8 +290,10 @@ BEGIN
     -- Store the findings, and add their counts and their worst result for the whole file to each part.
     WITH finding AS MATERIALIZED (SELECT *, part_of[number] AS part_id FROM unnest(findings)),
     added AS (
-        INSERT INTO answer_rows (part_id, number, is_group, row_digest, result, code, words, reason, is_warning)
-        SELECT part_id, number, subject = 'group', digest, result, code, words, reason, is_warning
+        INSERT INTO answer_rows (
+            part_id, number, is_group, row_digest, result, code, words, reason, is_warning, fits_absent_rival
+        )
+        SELECT part_id, number, subject = 'group', digest, result, code, words, reason, is_warning, fits_absent_rival
         FROM finding
         WHERE subject IN ('row', 'line', 'group')
     ),

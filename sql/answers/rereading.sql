@@ -86,6 +86,8 @@ BEGIN
     FROM counterpart
     JOIN answer_parts AS earlier ON earlier.id = old_part
     WHERE part.id = new_part
+      -- What other destinations claim is decided anew.
+      AND NOT (part.is_contested OR (earlier.is_contested AND earlier.job_id IS NULL))
       -- If the earlier part is unmatched, its reason decides, and otherwise that of the new part. If both are matched,
       -- the earlier match is kept where the partner quotes an identifier for the delivery.
       AND coalesce(
@@ -333,6 +335,8 @@ BEGIN
     ELSIF second.outcome = 'read' THEN
         -- Labels can be resolved only in matched parts, so resolve them again for the parts that inherit a match.
         PERFORM resolve_rows(second.id), inherit_matches(second), resolve_rows(second.id);
+        PERFORM remove_placeholders(second.id)
+        WHERE EXISTS (SELECT FROM answer_parts WHERE answer_id = second.id AND is_contested);
         differs := record_differences(second);
         PERFORM replace_parts(second);
     -- The changed reader could not read the answer. Report that once for each matched job, and once without a job if

@@ -36,12 +36,16 @@ CREATE TRIGGER place BEFORE INSERT ON looks FOR EACH ROW EXECUTE FUNCTION set_de
 
 CREATE VIEW unclear_answers AS
 SELECT DISTINCT ON (look.destination_id, subject) 'unclear_answer' AS kind, look.destination_id, look.job_id, subject
-FROM looks AS look, jsonb_array_elements_text(look.last_found -> 'not_understood') AS subject
-WHERE look.last_found ? 'not_understood'
+FROM looks AS look, LATERAL (
+    SELECT jsonb_array_elements_text(look.last_found -> 'not_understood')
+    UNION ALL
+    SELECT look.last_found ->> 'unread' WHERE look.last_found ->> 'unread' IS NOT NULL
+) AS found (subject)
+WHERE (look.last_found ? 'not_understood' OR look.last_found ? 'unread')
   AND (look.ended_at IS NULL OR look.ended_at > statement_timestamp() - interval '7 days')
 ORDER BY look.destination_id, subject, look.job_id DESC;
 COMMENT ON VIEW unclear_answers IS
-    'Files that should be the partner''s acknowledgments, but could not be interpreted or attributed to a delivery. '
+    'Files that should be the partner''s acknowledgments, but could not be read, interpreted or matched to a delivery. '
     'subject is the sentence that describes such a file. Each is listed once, with the newest job whose latest check '
     'saw it. A week after the checks have ended, condition_facts reports it instead.';
 GRANT SELECT ON unclear_answers TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,

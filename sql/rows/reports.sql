@@ -435,9 +435,9 @@ BEGIN
       AND (balanced ->> 'changed_rows')::bigint > 0
       AND NOT rules #> ARRAY['rows', 'queries', query] ? 'created'
     UNION ALL
-    SELECT DISTINCT 'several_finished_values', id, reader ->> 'finished_values', NULL
-    FROM destinations, answer_readers_in(rules) AS reader
-    WHERE enabled AND reader ? 'finished_values'
+    SELECT DISTINCT 'several_finished_values', id, listed::text, NULL
+    FROM destinations, jsonb_path_query(rules, '$.answers.**.finished_values') AS listed
+    WHERE enabled
     UNION ALL
     SELECT 'query_unchecked', id, 'next_file', fault
     FROM query_errors()

@@ -6,8 +6,8 @@
 -- takes those that are due by adding them to `row_entries`. Only one entry of a key can be current. That unique index
 -- decides between concurrent builds. A row's `place` is its index in one chunk, from 1.
 --
--- An owed row that waits for a person is blocked, so that no build takes it (owed_row_is_blocked). The other unsent rows
--- of its piece wait with it.
+-- An owed row that waits for a person is blocked, so that no build takes it (owed_row_is_blocked). The other unsent
+-- rows of its piece wait with it.
 
 CREATE FUNCTION begin_rows(
     destination uuid, caller_rules jsonb, query_runs jsonb, of_job uuid, attempt uuid, person text, why text,

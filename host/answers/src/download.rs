@@ -5,12 +5,12 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 use waybill_remote::{RemoteError, Session, locate};
 use waybill_rules::job::facts::{Entry, Found};
-use waybill_spool::{Draft, SpoolFile};
+use waybill_spool::Draft;
 use waybill_store as store;
 use waybill_store::answers::downloads::{self, DownloadStart, NewFile};
 
 use crate::error::RoundError;
-use crate::memory::FolderMemory;
+use crate::memory::{Downloaded, FolderMemory};
 use crate::visit::Visit;
 
 const LOST: &str = "the file vanished from the server after its download began, and before it was stored; ask the \
@@ -25,13 +25,6 @@ pub(crate) enum Fetched {
     Later,
 }
 
-/// A whole file that is not stored yet.
-pub(crate) struct Downloaded {
-    file: NewFile,
-    content: SpoolFile,
-    has_vanished: bool,
-}
-
 pub(crate) async fn fetch(
     visit: &Visit<'_>,
     session: &Session,
@@ -43,7 +36,7 @@ pub(crate) async fn fetch(
     let is_as_listed = |found: &Entry| (found.bytes, found.modified) == (entry.bytes, entry.modified);
     let (name, before) = locate(session, &entry.name).await.map_err(failed)?;
     match &before {
-        Found::Absent => return memory.note_absent(&entry.name),
+        Found::Absent => return absent(memory, &entry.name),
         Found::Present(found) if found.kind == "directory" => return Ok(Fetched::Done),
         // If the kinds differ, the listing showed a link and `stat` shows its target, so they cannot be compared.
         Found::Present(found) if found.kind == entry.kind && !is_as_listed(found) => return Ok(Fetched::Later),
@@ -63,7 +56,7 @@ pub(crate) async fn fetch(
             // The partner has renamed or removed the file before it could be opened.
             if draft.bytes() == 0 && sent.as_ref().is_err_and(RemoteError::says_absent) {
                 downloads::abandon(visit.pool, &file).await?;
-                return memory.note_absent(&entry.name);
+                return absent(memory, &entry.name);
             }
             sent.map_err(failed)?;
             // Discard the copy only if the file is still there and has changed. Otherwise it may be the only one.
@@ -82,6 +75,11 @@ pub(crate) async fn fetch(
     file.names.truncate(1);
     downloads::add_answer(visit.pool, &file, None, false).await?;
     Ok(Fetched::Done)
+}
+
+/// A listed file may be gone because the partner has renamed it. If the next listing still has it, that is an error.
+fn absent(memory: &mut FolderMemory, name: &str) -> Result<Fetched, RoundError> {
+    if memory.note_absent(name) { Err(RoundError::OnlyListed(name.to_owned())) } else { Ok(Fetched::Later) }
 }
 
 /// Stores the file that was downloaded last, unless it is stored already.

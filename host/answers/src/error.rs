@@ -21,8 +21,8 @@ pub(crate) enum RoundError {
     #[error("the answer {0:?} is listed, but the server says that it does not exist; ask the partner to rename it")]
     OnlyListed(String),
     #[error(
-        "the answer {0:?} does not count until every destination that shares its folder has read it; make sure that a \
-         host serves each of them, or retire those that are no longer used"
+        "the answer {0:?} does not count until every destination that shares its folder has read it; look for errors at \
+         those destinations"
     )]
     AwaitsOthers(String),
     #[error("the result of the job {job} cannot be fetched: {why}")]

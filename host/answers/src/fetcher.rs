@@ -87,7 +87,16 @@ impl AnswerFetcher {
         let served = self.registry.find(round.destination)?;
         let Self { pool, spool, uploads, .. } = self;
         let readers = served.destination.answer_rules();
-        let visit = Visit { pool, spool, uploads, served: &served, reader: 0, rules: readers.first()?, round };
+        let visit = Visit {
+            pool,
+            spool,
+            uploads,
+            served: &served,
+            reader: 0,
+            rules: readers.first()?,
+            round,
+            absent_rivals: &[],
+        };
         if round.only_reads {
             return reading::read_stored(&visit, None).await.err().map(|error| error.to_string());
         }

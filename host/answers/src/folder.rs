@@ -5,11 +5,9 @@ use std::time::Duration;
 
 use time::OffsetDateTime;
 use tokio::time::Instant;
-use uuid::Uuid;
 use waybill_remote::{Session, SessionCache};
-use waybill_rules::answers::AnswerRules;
 use waybill_rules::job::facts::Entry;
-use waybill_store::answers::downloads::{self, NewFile};
+use waybill_store::answers::downloads::{self, Neighbor, NewFile};
 use waybill_store::answers::fetching;
 
 use crate::download::{self, Fetched};
@@ -92,23 +90,22 @@ async fn fetch_over(visit: &Visit<'_>, session: &Session, memory: &mut FolderMem
 /// Finds the destinations that read a file, and how long the most patient of them wants it to be unchanged.
 fn for_recipients(
     visit: &Visit<'_>,
-    neighbors: &[(Uuid, Vec<AnswerRules>)],
+    neighbors: &[Neighbor],
     entry: &Entry,
     listed_at: OffsetDateTime,
 ) -> (NewFile, Duration) {
-    let own = (visit.round.destination, visit.served.destination.answer_rules());
-    let path = format!("{}{}", visit.rules.root.as_deref().unwrap_or_default(), entry.name);
-    let mut file = NewFile { entry: entry.clone(), listed_at, recipients: Vec::new(), names: Vec::new() };
-    let mut unchanged_seconds = None;
-    for (destination, readers) in std::iter::once(own).chain(neighbors.iter().map(|(id, all)| (*id, all.as_slice()))) {
-        let root = readers.first().and_then(|first| first.root.as_deref()).unwrap_or_default();
-        let Some(name) = path.strip_prefix(root) else { continue };
-        let fitting = || readers.iter().filter(|rules| rules.name.matches(name));
-        if destination == own.0 || fitting().any(|rules| entry.bytes <= Some(rules.most_bytes)) {
-            unchanged_seconds = fitting().map(|rules| rules.unchanged_seconds).fold(unchanged_seconds, Ord::max);
-            file.recipients.push(destination);
-            file.names.push(name.to_owned());
-        }
+    let (recipients, names) = (vec![visit.round.destination], vec![entry.name.clone()]);
+    let mut file = NewFile { entry: entry.clone(), listed_at, recipients, names };
+    let mut unchanged_seconds =
+        visit.readers_of(&entry.name).iter().filter_map(|one| one.rules.unchanged_seconds).max();
+    let path = visit.path_of(&entry.name);
+    for neighbor in neighbors.iter().filter(|one| one.is_served || one.expects_answers) {
+        let readers: Vec<_> =
+            neighbor.readers_of(&path).filter(|(rules, _)| entry.bytes <= Some(rules.most_bytes)).collect();
+        let Some((_, name)) = readers.first() else { continue };
+        unchanged_seconds = readers.iter().map(|(rules, _)| rules.unchanged_seconds).fold(unchanged_seconds, Ord::max);
+        file.recipients.push(neighbor.id);
+        file.names.push((*name).to_owned());
     }
     (file, unchanged_seconds.map_or(UNCHANGED_FOR, Duration::from_secs))
 }

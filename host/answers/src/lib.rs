@@ -17,6 +17,7 @@ mod other_kinds;
 mod pages;
 mod reading;
 mod recorder;
+mod rivals;
 mod round_session;
 mod visit;
 

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use waybill_remote::{Session, list_answers};
+use waybill_remote::{Listing, Session, list_answers};
 use waybill_rules::answers::AnswerRules;
 use waybill_rules::job::facts::Entry;
 use waybill_store::answers::fetching;
@@ -33,9 +33,11 @@ pub(crate) async fn list(
         if listed_patterns.contains(&pattern) {
             continue;
         }
-        let old = Arc::clone(old);
+        let (old, unlisted) =
+            (Arc::clone(old), |error| RoundError::Listing { folder: pattern.folder().to_owned(), error });
         match list_answers(session, pattern, since, MOST_LISTED, move |name| !old.contains(name)).await {
-            Ok(mut listed) => {
+            Ok(Listing { entries: mut listed, failure }) => {
+                result = result.and(failure.map(unlisted).map_or(Ok(()), Err));
                 if listed.len() >= MOST_LISTED {
                     result = result.and(Err(RoundError::TooMany(MOST_LISTED)));
                 }
@@ -46,7 +48,7 @@ pub(crate) async fn list(
                 files.append(&mut listed);
                 listed_patterns.push(pattern);
             }
-            Err(error) => result = result.and(Err(RoundError::Listing { folder: pattern.folder().to_owned(), error })),
+            Err(error) => result = result.and(Err(unlisted(error))),
         }
     }
     files.sort_by_key(|file| file.modified);

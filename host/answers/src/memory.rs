@@ -9,9 +9,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_rules::job::facts::Entry;
 use waybill_spool::SpoolFile;
-
-use crate::download::{Downloaded, Fetched};
-use crate::error::RoundError;
+use waybill_store::answers::downloads::NewFile;
 
 /// On some servers, a listing needs extra requests for each file. A round then checks only this many of the latest
 /// fetched answers for changes.
@@ -31,6 +29,13 @@ impl FolderMemories {
     pub(crate) fn put_back(&self, destination: Uuid, memory: FolderMemory) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(destination, memory);
     }
+}
+
+/// A whole file that is not stored yet.
+pub(crate) struct Downloaded {
+    pub file: NewFile,
+    pub content: SpoolFile,
+    pub has_vanished: bool,
 }
 
 #[derive(Default)]
@@ -70,13 +75,9 @@ impl FolderMemory {
         self.absent_names.retain(|name| self.new_files.contains_key(name));
     }
 
-    /// A listed file may be gone because the partner has renamed it. If the next listing still has it, that is an error.
-    pub fn note_absent(&mut self, name: &str) -> Result<Fetched, RoundError> {
-        if self.absent_names.insert(name.to_owned()) {
-            Ok(Fetched::Later)
-        } else {
-            Err(RoundError::OnlyListed(name.to_owned()))
-        }
+    /// Notes that a listed file did not exist. Returns true if that was so after the previous listing too.
+    pub fn note_absent(&mut self, name: &str) -> bool {
+        !self.absent_names.insert(name.to_owned())
     }
 
     pub fn unchanged_since(&self, file: &Entry) -> Instant {

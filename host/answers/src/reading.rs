@@ -24,7 +24,7 @@ use crate::mentions::{self, ReadText};
 use crate::recorder::{Recorder, WAITING_CALLS};
 use crate::round_session::LONGEST_ROUND;
 use crate::visit::Visit;
-use crate::{other_kinds, pages};
+use crate::{other_kinds, pages, rivals};
 
 /// It is a problem if other destinations have not read their copies of an answer after this time.
 const OTHERS_READ_WITHIN: Duration = Duration::from_mins(15);
@@ -38,8 +38,8 @@ pub(crate) async fn read_stored(
     verdicts::judge_pending(visit.pool).await?;
     let (mut result, began) = (Ok(()), Instant::now());
     for answer in reading::unread(visit.pool, visit.round, &visit.rules.digest).await? {
-        if answer.is_waiting {
-            if !reading::conclude(visit.pool, answer.id).await? && answer.age > OTHERS_READ_WITHIN {
+        if let Some(waited) = answer.waiting_for {
+            if !reading::conclude(visit.pool, answer.id).await? && waited > OTHERS_READ_WITHIN {
                 result = result.and(Err(RoundError::AwaitsOthers(answer.name)));
             }
         } else if !answer.is_rereading {
@@ -91,6 +91,8 @@ async fn read_one(
     answer: &UnreadAnswer,
     last_download: Option<&(Uuid, SpoolFile)>,
 ) -> Result<(), RoundError> {
+    let absent_rivals = &rivals::absent(visit, answer).await?;
+    let visit = &Visit { absent_rivals, ..*visit };
     let readers = visit.readers_of(&answer.name);
     let visit = readers.first().unwrap_or(visit);
     let Some(mut reading) = reading::begin(visit.pool, answer.id, visit.rules).await? else { return Ok(()) };
@@ -114,7 +116,8 @@ async fn read_one(
             Err(error) => return Err(error.into()),
         },
     };
-    if reading::finish(visit.pool, reading, &end).await? {
+    let absent: Vec<_> = absent_rivals.iter().map(|rival| rival.destination).collect();
+    if reading::finish(visit.pool, reading, &end, &absent).await? {
         // Log only the id. An answer's name may contain the value that identifies a piece, which is content.
         let (destination, answer) = (visit.round.destination, answer.id);
         match &end {
@@ -197,10 +200,10 @@ async fn try_readers(
         None => mention.await?.map_or(other_kind, |why| ReadingEnd::Unreadable { why }),
         Some(why) if !answer.is_shared => ReadingEnd::Unreadable { why },
         // A file that this destination cannot even open may be encrypted for another one.
-        Some(why) => match can_open(visit, answer, file).await? && mention.await?.is_some() {
-            true => ReadingEnd::Unreadable { why },
-            false => ReadingEnd::Unrecognized { why },
-        },
+        Some(why) => {
+            let may_be_ours = can_open(visit, answer, file).await? && mention.await?.is_some();
+            if may_be_ours { ReadingEnd::Unreadable { why } } else { ReadingEnd::Unrecognized { why } }
+        }
     }))
 }
 

@@ -81,6 +81,7 @@ impl<'a> Recorder<'a> {
             self.restore_uuids(&mut reported).await?;
             let converted = reported.into_iter().map(|finding| self.convert(finding)).collect();
             let mut chunk = self.match_records(converted).await?;
+            self.note_absent_rivals(&mut chunk).await?;
             self.has_findings |=
                 chunk.iter().any(|one| one.why_untied.as_deref() == Some(ReturnDoubt::Unproven.code()));
             for finding in &mut chunk {
@@ -103,6 +104,18 @@ impl<'a> Recorder<'a> {
         }
         let (pool, reading) = (self.visit.pool.clone(), self.reading);
         in_own_task(async move { reading::payments_named(&pool, reading, &identifiers).await }).await
+    }
+
+    /// Marks the rows that an absent rival has sent too.
+    async fn note_absent_rivals(&self, findings: &mut [RecordedFinding]) -> Result<(), RoundError> {
+        for rival in self.visit.absent_rivals {
+            let (rows, identifiers): (Vec<_>, Vec<_>) =
+                findings.iter_mut().filter_map(|one| rival.identifiers_of(one).map(|found| (one, found))).unzip();
+            for (row, sent) in rows.into_iter().zip(self.payments_named(identifiers).await?) {
+                row.fits_absent_rival |= !sent.is_empty();
+            }
+        }
+        Ok(())
     }
 
     /// Restores the hyphens in a UUID that the partner quotes without them, if the ledger has the key only with
@@ -314,7 +327,11 @@ impl<'a> Recorder<'a> {
         };
         let named = self.named.filter(|_| delivery.is_none());
         // The key of a row that is simply accepted may be personal data, so it is stored only where it is needed.
-        let is_shown = self.is_shared || is_notice || result != AnswerResult::Accepted || kind == RecordKind::Skipped;
+        let is_shown = self.is_shared
+            || !self.visit.absent_rivals.is_empty()
+            || is_notice
+            || result != AnswerResult::Accepted
+            || kind == RecordKind::Skipped;
         let recorded = RecordedFinding {
             number: 0,
             quote: delivery.or(named.map(|(word, _)| word.to_owned())),
@@ -332,6 +349,7 @@ impl<'a> Recorder<'a> {
             tied_by: None,
             why_untied: None,
             functional_group,
+            fits_absent_rival: false,
         };
         (recorded, kind)
     }

@@ -7,6 +7,8 @@ use waybill_store::Pool;
 use waybill_store::answers::fetching::Round;
 use waybill_uploads::Uploads;
 
+use crate::rivals::AbsentRival;
+
 /// A round at one destination, with the services of the host that it uses.
 #[derive(Clone, Copy)]
 pub(crate) struct Visit<'a> {
@@ -18,6 +20,8 @@ pub(crate) struct Visit<'a> {
     pub reader: usize,
     pub rules: &'a AnswerRules,
     pub round: Round,
+    /// While a file is read, these destinations share its folder and will not read it themselves.
+    pub absent_rivals: &'a [AbsentRival],
 }
 
 impl Visit<'_> {
@@ -33,6 +37,11 @@ impl Visit<'_> {
         let tried = readers_to_try(all.iter().map(|one| &one.rules.name), |pattern| pattern.matches(name));
         all.retain(|one| tried.contains(&one.reader));
         all
+    }
+
+    /// The account, directory and name of a file, by which other destinations recognize it.
+    pub fn path_of(&self, name: &str) -> String {
+        format!("{}{name}", self.rules.root.as_deref().unwrap_or_default())
     }
 
     /// The size up to which the file with this name is fetched.

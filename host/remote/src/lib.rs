@@ -62,7 +62,7 @@ pub use linked_file::LinkedFile;
 pub use login::cache::SessionCache;
 pub use login::limiter::{LoginLimiter, LoginTurn, LoginTurns};
 pub use names::{AuxiliaryName, Names};
-pub use partner_files::{list_answers, locate};
+pub use partner_files::{Listing, list_answers, locate};
 pub use reader::Reader;
 pub use result_pages::{NoResult, ResultPages};
 pub use session::Session;

@@ -10,7 +10,7 @@ use waybill_rules::job::names::{NamePattern, Parts};
 
 use crate::error::RemoteError;
 use crate::session::Session;
-use crate::transport::readable::raw_name;
+use crate::transport::readable::{RAW, raw_name};
 
 /// A folder's date may be in another time zone, or be the previous business day.
 const DATE_MARGIN: Duration = Duration::from_hours(5 * 24);
@@ -24,6 +24,20 @@ pub(crate) struct RecentFolders {
     pub or_changed: bool,
 }
 
+/// The entries of some folders.
+pub struct Listing {
+    pub entries: Vec<Entry>,
+    /// Why one of the folders could not be listed. It must not hide the files in the others.
+    pub failure: Option<RemoteError>,
+}
+
+impl Listing {
+    /// Fails unless every folder was listed.
+    pub fn complete(self) -> Result<Vec<Entry>, RemoteError> {
+        self.failure.map_or(Ok(self.entries), Err)
+    }
+}
+
 /// Lists at most `most` wanted entries of the folders that match a pattern, in which one level may have a `*`.
 pub(crate) async fn list_in(
     session: &Session,
@@ -31,9 +45,9 @@ pub(crate) async fn list_in(
     prefix: &str,
     most: usize,
     wanted: impl Fn(&str) -> bool + Clone + Send + 'static,
-) -> Result<Vec<Entry>, RemoteError> {
+) -> Result<Listing, RemoteError> {
     let Some((above, level, below)) = split_at_varying_level(folders) else {
-        return session.list(folders, prefix, most, wanted).await;
+        return Ok(Listing { entries: session.list(folders, prefix, most, wanted).await?, failure: None });
     };
     let level = NamePattern::parse(level).map_err(|error| RemoteError::Invalid { why: error.to_string() })?;
     let since = recent.since.map(|since| since - DATE_MARGIN);
@@ -43,20 +57,29 @@ pub(crate) async fn list_in(
         move |name: &str| level.matches(last_part(name), Parts::default()) && (sees_changes || !is_old(name));
     let has_changed =
         |folder: &Entry| folder.modified.map(u64::cast_signed) > since.map(OffsetDateTime::unix_timestamp);
-    let mut entries = Vec::new();
+    let mut all = Listing { entries: Vec::new(), failure: None };
     for folder in session.list(above, "", usize::MAX, is_candidate).await? {
-        if folder.kind == "file" || (is_old(&folder.name) && !has_changed(&folder)) {
+        if all.entries.len() >= most || folder.kind == "file" || (is_old(&folder.name) && !has_changed(&folder)) {
             continue;
         }
-        let room = most.saturating_sub(entries.len());
-        match session.list(&format!("{}{below}", folder.name), prefix, room, wanted.clone()).await {
-            Ok(listed) => entries.extend(listed),
-            // A day without errors has no folder for them. An escaped name is absent too, but must not be passed over.
-            Err(error) if error.says_absent() && raw_name(&folder.name).is_none() => {}
+        let (name, wanted) = (format!("{}{below}", folder.name), wanted.clone());
+        let raw = raw_name(&name).filter(|_| folder.kind == "other");
+        let room = most.saturating_sub(all.entries.len());
+        match session.list(raw.as_ref().unwrap_or(&name), prefix, room, move |one| wanted(&one.replace(RAW, ""))).await
+        {
+            Ok(listed) => {
+                all.entries.extend(listed.into_iter().map(|one| Entry { name: one.name.replace(RAW, ""), ..one }));
+            }
+            // A day without errors has no folder for them.
+            Err(error) if error.says_absent() && raw.is_none() => {}
+            Err(error) if error.is_refusal() => {
+                all.failure
+                    .get_or_insert_with(|| RemoteError::Refused { code: None, text: format!("{name:?}: {error}") });
+            }
             Err(error) => return Err(error),
         }
     }
-    Ok(entries)
+    Ok(all)
 }
 
 /// Lists at most `most` files that match the pattern of a reader and are wanted. Of dated folders, it lists only those
@@ -67,7 +90,7 @@ pub async fn list_answers(
     since: Option<OffsetDateTime>,
     most: usize,
     wanted: impl Fn(&str) -> bool + Clone + Send + 'static,
-) -> Result<Vec<Entry>, RemoteError> {
+) -> Result<Listing, RemoteError> {
     let (own, folders) = (pattern.clone(), (pattern.folder(), RecentFolders { since, or_changed: true }));
     list_in(session, folders, pattern.prefix(), most, move |name| own.matches(name) && wanted(name)).await
 }

@@ -13,9 +13,10 @@ use crate::error::RemoteError;
 use crate::gate::quoted;
 use crate::linked_file::LinkedFile;
 use crate::names::Names;
-use crate::partner_files::{RecentFolders, list_in};
+use crate::partner_files::{RecentFolders, list_in, locate};
 use crate::session::Session;
 use crate::transport::api::{ApiReply, ApiRequest, Call};
+use crate::transport::readable::raw_name;
 
 /// The most entries in one listing, as the plugin interface promises.
 const MAX_ENTRIES: u32 = 1000;
@@ -163,7 +164,8 @@ impl Reader {
     /// For the host: reads the first `most` bytes of an acknowledgment, without the limit that applies to plugins.
     pub async fn answer(&self, name: &str, most: u32) -> Result<Vec<u8>, RemoteError> {
         self.require_declared(name)?;
-        self.unless_stopped(self.session.read(name, 0, most)).await
+        let name = if raw_name(name).is_some() { locate(&self.session, name).await?.0 } else { name.to_owned() };
+        self.unless_stopped(self.session.read(&name, 0, most)).await
     }
 
     /// For the host: lists at most `most` files in a folder whose names match an acknowledgment's pattern. If a level of
@@ -175,9 +177,14 @@ impl Reader {
         let began = Uuid::try_parse(&self.names.attempt).ok().and_then(|attempt| attempt.get_timestamp());
         let since = began.and_then(|began| OffsetDateTime::from_unix_timestamp(began.to_unix().0.cast_signed()).ok());
         let folders = (folder, RecentFolders { since, or_changed: false });
-        let listed = self.unless_stopped(list_in(&self.session, folders, "", most as usize, wanted)).await?;
-        // A folder is no acknowledgment. A server that reports no file types lists files as "unknown".
-        let files = listed.into_iter().filter(|entry| matches!(entry.kind.as_str(), "file" | "unknown"));
+        let listed =
+            self.unless_stopped(list_in(&self.session, folders, "", most as usize, wanted)).await?.complete()?;
+        // A folder is no acknowledgment. A server that reports no file types lists files as "unknown", and a name
+        // that is not UTF-8 has the kind "other".
+        let files = listed.into_iter().filter(|entry| {
+            matches!(entry.kind.as_str(), "file" | "unknown")
+                || (entry.kind == "other" && raw_name(&entry.name).is_some())
+        });
         Ok(files.map(|entry| entry.name).collect())
     }
 

@@ -178,7 +178,7 @@ impl KeyedDestination {
              VALUES ('{id}', '{}', '{}', '{id}', 1, 1, clock_timestamp(), sha256('{findings}'));
              SELECT begin_reading('{id}', '{id}', '{rules}');
              SELECT store_findings('{id}', '{id}', ARRAY(SELECT one FROM jsonb_populate_recordset(NULL::finding, '{findings}') AS one));
-             SELECT finish_reading('{id}', '{id}', 'read', NULL, NULL, NULL, false)",
+             SELECT finish_reading('{id}', '{id}', 'read', NULL, NULL, NULL, false, '{{}}')",
             self.tenant, self.destination
         );
         sqlx::raw_sql(AssertSqlSafe(read)).execute(&self.admin).await?;

@@ -6,6 +6,7 @@ use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_store::Pool;
 use waybill_store::answers::decisions::{self, DismissOutcome, Tie, TieOutcome};
+use waybill_store::answers::read;
 
 use super::read::find;
 use crate::action::{Action, JobRef};
@@ -48,6 +49,12 @@ async fn match_to_job(pool: &Pool, request: TieRequest<'_>) -> Result<(Uuid, Str
             let standing = Standings::read(pool, &[job.id]).await.ok().and_then(|standings| standings.of(job.id));
             let stands = standing.map_or("See the job's explanation for its status.".to_owned(), |one| sentences(&one));
             let settles = if status == Status::OutcomeUnknown { ", and can settle its unknown outcome" } else { "" };
+            let parts = read::parts(pool, Some(answer), &[], u16::MAX).await.unwrap_or_default();
+            let matched = parts.into_iter().filter(|one| one.job == Some(job.id) && one.fitting_jobs.is_empty());
+            let groups = matched.filter_map(|one| one.functional_group);
+            let stands = groups.take(1).fold(stands, |stands, group| {
+                format!("{stands} The partner names the functional group {group}, so make sure that this file was of that kind.")
+            });
             let text = if dry_run {
                 format!(
                     "Nothing was changed. Matching the answer to the delivery “{key}” cannot be undone{settles}. That \

@@ -107,10 +107,13 @@ fn why_untied(part: &AnswerPart) -> String {
     let jobs = part.fitting_jobs.iter().enumerate().map(|(place, job)| format!("job {job}{}", key(place)));
     let jobs = jobs.collect::<Vec<_>>().join(", ");
     match part.why_untied {
+        Some(WhyUntied::FitsSeveral) if part.fits_other_destination => {
+            format!("This could match {jobs}, but it may be about another destination that reads this folder.")
+        }
         Some(WhyUntied::FitsSeveral) if part.fitting_jobs.len() == 1 => {
             format!(
-                "This could match {jobs}, but it also fits another file: one of another destination that reads this \
-                 folder, or one that this job replaces, in which the same row numbers or labels meant other rows."
+                "This could match {jobs}, but that job replaces a file in which the same row numbers or labels \
+                 meant other rows."
             )
         }
         Some(WhyUntied::FitsSeveral) => format!("This could match several jobs: {jobs}."),

@@ -134,7 +134,9 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
                 keys::named_rows(pool, &record, request.keys, request.key_file).await?.into_iter().unzip();
             let mut withheld = withheld(pool, tenant, &[], &digests, &mut answer).await?;
             let waiting = decisions::rows_awaiting_decision(pool, &digests).await?;
-            answer.left_out.extend(warning_about_related_rows(pool, tenant, destination, waiting.len() as u64).await?);
+            answer
+                .left_out
+                .extend(warning_about_related_rows(pool, TenantId(tenant), destination, waiting.len() as u64).await?);
             withheld.extend(waiting);
             let others = named.into_iter().zip(digests).filter(|(_, digest)| !withheld.contains(digest));
             answer.not_withheld = others.map(|(key, _)| key).collect();
@@ -177,14 +179,14 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
 /// A warning if some of the rows that wait for a decision are `marked`, and others, to which they may belong, are not.
 async fn warning_about_related_rows(
     pool: &Pool,
-    tenant: Uuid,
+    tenant: TenantId,
     destination: Uuid,
     marked: u64,
 ) -> Result<Option<String>, OperationError> {
     if marked == 0 {
         return Ok(None);
     }
-    let terms = waybill_store::registered_terms(pool, TenantId(tenant), DestinationId(destination)).await?;
+    let terms = waybill_store::registered_terms(pool, tenant, DestinationId(destination)).await?;
     let rules = terms.map(|terms| RowRules::from_stored(&terms.rules)).transpose()?.unwrap_or_default();
     let effect = if rules.queries.values().any(|query| query.in_pieces) {
         "A marked row waits for those in its piece."

@@ -3,7 +3,7 @@
 use time::OffsetDateTime;
 use waybill_bundle::AnswerTerms;
 use waybill_plugin::{AnswerKeys, Destination};
-use waybill_remote::{Finding, FindingStatus, REDIRECT, Session, list_answers};
+use waybill_remote::{Finding, FindingStatus, Listing, REDIRECT, Session, list_answers};
 use waybill_rules::answers::AnswerPattern;
 
 use crate::doctor::rows::MOVE_THE_FAILURES;
@@ -47,10 +47,10 @@ fn without_repeats(mut findings: Vec<Finding>) -> Vec<Finding> {
 
 async fn folder(session: &Session, pattern: &AnswerPattern) -> Finding {
     let folder = pattern.folder();
-    let listed = list_answers(session, pattern, Some(OffsetDateTime::now_utc()), MOST_COUNTED, |_| true).await;
+    let listed = list_answers(session, pattern, None, MOST_COUNTED, |_| true).await.and_then(Listing::complete);
     let (stands, sentence) = match listed {
         Ok(files) => {
-            let more = if files.len() < MOST_COUNTED && !folder.contains('*') { "" } else { "at least " };
+            let more = if files.len() < MOST_COUNTED { "" } else { "at least " };
             let count = counted(files.len() as u64, "file");
             (
                 FindingStatus::Agrees,

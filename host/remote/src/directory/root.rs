@@ -95,11 +95,10 @@ impl RootDirectory {
             Some(("" | ".", _)) => return Err(invalid(name)),
             Some(split) => split,
         };
-        let last = on_the_wire(last);
-        if !is_plain(&String::from_utf8_lossy(&last)) {
+        if !is_plain(last) {
             return Err(invalid(name));
         }
-        Ok((self.folder(folder, access)?, last))
+        Ok((self.folder(folder, access)?, on_the_wire(last)))
     }
 
     /// Opens a folder. An empty name or `.` means the directory itself.
@@ -128,7 +127,7 @@ const ENTER: OFlags = OFlags::PATH.union(READ);
 const READ: OFlags = OFlags::DIRECTORY.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
 
 fn enter(parent: &OwnedFd, part: &str, how: OFlags) -> Result<OwnedFd, RemoteError> {
-    openat(parent, part, how, Mode::empty()).map_err(|errno| match errno {
+    openat(parent, &*on_the_wire(part), how, Mode::empty()).map_err(|errno| match errno {
         Errno::NOTDIR | Errno::LOOP => match classify(errno) {
             RemoteError::Refused { code, .. } => RemoteError::Refused {
                 code,
@@ -143,7 +142,8 @@ fn enter(parent: &OwnedFd, part: &str, how: OFlags) -> Result<OwnedFd, RemoteErr
 }
 
 fn is_plain(part: &str) -> bool {
-    !matches!(part, "" | "." | "..") && !part.contains(['/', '\0'])
+    let bytes = on_the_wire(part);
+    !matches!(&*bytes, b"" | b"." | b"..") && !bytes.iter().any(|byte| b"/\0".contains(byte))
 }
 
 fn invalid(name: &str) -> RemoteError {

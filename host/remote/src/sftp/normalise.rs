@@ -37,6 +37,7 @@ const READ: u8 = 5;
 const WRITE: u8 = 6;
 const FSTAT: u8 = 8;
 const FSETSTAT: u8 = 10;
+const OPENDIR: u8 = 11;
 const READDIR: u8 = 12;
 const STAT: u8 = 17;
 const STATUS: u8 = 101;
@@ -87,7 +88,7 @@ pub fn request(packet: &[u8]) -> Option<Vec<u8>> {
     let mut fields = Fields(body);
     let id = fields.u32()?;
     let before = match kind {
-        OPEN | STAT | CLOSE | READ | WRITE | FSTAT | FSETSTAT | READDIR => None,
+        OPEN | OPENDIR | STAT | CLOSE | READ | WRITE | FSTAT | FSETSTAT | READDIR => None,
         EXTENDED => match fields.string()? {
             FSYNC => Some(FSYNC),
             _ => return None,
@@ -95,7 +96,7 @@ pub fn request(packet: &[u8]) -> Option<Vec<u8>> {
         _ => return None,
     };
     let spelled = fields.string()?;
-    let raw = if matches!(kind, OPEN | STAT) {
+    let raw = if matches!(kind, OPEN | OPENDIR | STAT) {
         on_the_wire(std::str::from_utf8(spelled).ok().filter(|path| path.contains(RAW))?).into_owned()
     } else {
         raw_handle(spelled)?

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use percent_encoding::percent_decode;
 
-/// Begins a file name that is escaped, and that a transport must send as the bytes that it stands for. No real name has
+/// Begins a part of a name that is escaped, and that a transport must send as the bytes that it stands for. No real name has
 /// this character.
 pub(crate) const RAW: char = '\0';
 
@@ -23,19 +23,25 @@ pub(crate) fn readable(name: &[u8]) -> Cow<'_, str> {
     Cow::Owned(text)
 }
 
-/// Marks the last part of a name with [`RAW`], if [`readable`] may have escaped it.
+/// Marks each part of a name that [`readable`] may have escaped with [`RAW`]. Returns `None` if there is none.
 pub(crate) fn raw_name(listed: &str) -> Option<String> {
-    let (folder, file) = listed.split_at(listed.rfind('/').map_or(0, |at| at + 1));
-    let bytes: Vec<_> = percent_decode(file.as_bytes()).collect();
-    matches!(readable(&bytes), Cow::Owned(escaped) if escaped == file).then(|| format!("{folder}{RAW}{file}"))
+    let mark = |part: &str| {
+        let bytes: Vec<_> = percent_decode(part.as_bytes()).collect();
+        let is_escaped = matches!(readable(&bytes), Cow::Owned(escaped) if escaped == part);
+        is_escaped.then_some(RAW).into_iter().chain(part.chars()).collect::<String>()
+    };
+    Some(listed.split('/').map(mark).collect::<Vec<_>>().join("/")).filter(|marked| marked != listed)
 }
 
 /// The bytes that a name or path has on the server.
 pub(crate) fn on_the_wire(path: &str) -> Cow<'_, [u8]> {
-    match path.split_once(RAW) {
-        None => Cow::Borrowed(path.as_bytes()),
-        Some((folder, file)) => folder.bytes().chain(percent_decode(file.as_bytes())).collect(),
+    if !path.contains(RAW) {
+        return Cow::Borrowed(path.as_bytes());
     }
+    let bytes = |part: &str| -> Vec<u8> {
+        part.strip_prefix(RAW).map_or_else(|| part.into(), |escaped| percent_decode(escaped.as_bytes()).collect())
+    };
+    Cow::Owned(path.split('/').map(bytes).collect::<Vec<_>>().join(&b'/'))
 }
 
 /// Shortens a text from the server and puts it on one line, for an error message.

@@ -75,10 +75,10 @@ impl TlsTrust {
         let key = self.address_key;
         match (error, &self.ca_file) {
             (CertificateError::UnknownIssuer, Some(path)) => format!(
-                "its certificate is not signed by an authority in {} (`ca_file`), or the server omits an intermediate certificate; ask the partner for the whole chain, and add the authorities' certificates there",
+                "its certificate is not signed by an authority in {} (`ca_file`), or the server omits an intermediate certificate; confirm the signing authority with the partner, and add its certificate there",
                 path.display()
             ),
-            (CertificateError::UnknownIssuer, None) => "its certificate is not signed by an authority that this machine trusts, or the server omits an intermediate certificate; ask the partner for the whole chain, and set `ca_file` in destinations.toml to the authorities' certificates".to_owned(),
+            (CertificateError::UnknownIssuer, None) => "its certificate is not signed by an authority that this machine trusts, or the server omits an intermediate certificate; confirm the signing authority with the partner, and set `ca_file` in destinations.toml to its certificate".to_owned(),
             (CertificateError::ExpiredContext { not_after, .. }, _) => format!(
                 "its certificate expired at {}; have it renewed, or correct this machine's clock",
                 format_time(*not_after)

@@ -334,7 +334,12 @@ fn answer(terms: &ApiTerms, route: &PartnerRoute, reply: &ApiReply) -> Answer {
         (Meaning::Refused | Meaning::Absent, _) => {
             let refusal = terms.refusal(route, reply.parts());
             if refusal.kept_nothing {
-                let text = with_partner_text(format!("{status} to {request}"), refusal.words.as_deref());
+                let renewed = if reply.is_token_renewed {
+                    ", because the token had ended early; a retry will use a new one"
+                } else {
+                    ""
+                };
+                let text = with_partner_text(format!("{status} to {request}{renewed}"), refusal.words.as_deref());
                 return Answer::Refused { code: Some(reply.status.into()), text };
             }
             with_partner_text(format!("{got}, a refusal with some rows kept"), refusal.words.as_deref())

@@ -14,17 +14,45 @@ use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::database::storable;
 
-/// Returns the other destinations whose answers may be in the same folders, each with its readers.
-pub async fn neighbors(pool: &Pool, round: Round) -> Result<Vec<(Uuid, Vec<AnswerRules>)>, StoreError> {
+/// Another destination whose answers may be in the same folders.
+pub struct Neighbor {
+    pub id: Uuid,
+    pub tenant: Uuid,
+    pub readers: Vec<AnswerRules>,
+    pub is_served: bool,
+    /// It has sent a file within the period of a reader.
+    pub expects_answers: bool,
+}
+
+impl Neighbor {
+    /// Returns its readers for the file with this root and name, each with the file's name in its own directory.
+    pub fn readers_of<'a>(&'a self, path: &'a str) -> impl Iterator<Item = (&'a AnswerRules, &'a str)> {
+        let named = self.readers.iter().filter_map(|rules| Some((rules, path.strip_prefix(rules.root.as_deref()?)?)));
+        named.filter(|(rules, name)| rules.name.matches(name))
+    }
+}
+
+pub async fn neighbors(pool: &Pool, round: Round) -> Result<Vec<Neighbor>, StoreError> {
     const ACT: &str = "neighbors_of";
     let query = sqlx::query!(
         r#"-- store::neighbors_of
-           SELECT neighbor AS "id!", neighbor_rules AS "rules!" FROM neighbors_of($1) WHERE is_reading"#,
+           SELECT neighbor AS "id!", tenant AS "tenant!", neighbor_rules AS "rules!", is_served AS "is_served!",
+                  expects_answers AS "expects_answers!"
+           FROM neighbors_of($1)"#,
         round.destination
     );
     let rows = run!(pool, ACT, query.fetch_all)?.into_iter();
-    rows.map(|row| Ok((row.id, AnswerRules::from_stored(&row.rules).map_err(|why| StoreError::unreadable(ACT, why))?)))
-        .collect()
+    rows.map(|row| {
+        let readers = AnswerRules::from_stored(&row.rules).map_err(|why| StoreError::unreadable(ACT, why))?;
+        Ok(Neighbor {
+            id: row.id,
+            tenant: row.tenant,
+            readers,
+            is_served: row.is_served,
+            expects_answers: row.expects_answers,
+        })
+    })
+    .collect()
 }
 
 /// A file in an answer folder that is not stored yet.

@@ -223,6 +223,9 @@ pub struct AnswerPart {
     pub decided_by: Option<String>,
     pub decided_because: Option<String>,
     pub why_untied: Option<WhyUntied>,
+    /// It was left to a person because it may also be about another destination that reads the same folder.
+    #[serde(default)]
+    pub fits_other_destination: bool,
     /// The first ten jobs that it fits.
     pub fitting_jobs: Vec<Uuid>,
     /// Their delivery keys.
@@ -261,7 +264,7 @@ pub async fn parts(pool: &Pool, answer: Option<Uuid>, jobs: &[Uuid], most: u16) 
         r#"-- store::answer_parts
            SELECT jsonb_build_object(
                       'answer', answer.id, 'answer_name', name, 'fetched_at', listed_at, 'part', number, 'quoted', quote, 'result', file_result,
-                      'functional_group', functional_group,
+                      'functional_group', functional_group, 'fits_other_destination', is_contested,
                       'code', file_code, 'named_rows', named_rows, 'refused_rows', refusals, 'job', job_id,
                       'notices', (SELECT count(*) FROM answer_notices WHERE part_id = part.id),
                       'refused_groups', (SELECT count(*) FROM answer_rows WHERE part_id = part.id AND result <> 'accepted' AND result = 'refused' AND is_group),

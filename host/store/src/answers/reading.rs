@@ -30,10 +30,10 @@ pub struct UnreadAnswer {
     pub is_rereading: bool,
     /// Other destinations have copies of its file.
     pub is_shared: bool,
-    /// It was read already, and does not count until the other copies are read too.
-    pub is_waiting: bool,
-    /// The time since Waybill first saw it.
-    pub age: Duration,
+    /// A person has added it, so other destinations have no copy.
+    pub was_added: bool,
+    /// It was read already, and does not count until the other copies are read too. This is the time since it was seen.
+    pub waiting_for: Option<Duration>,
 }
 
 /// Returns the answers that have not been read to their end, oldest first, followed by the second readings. Unreadable
@@ -44,7 +44,8 @@ pub async fn unread(pool: &Pool, round: Round, digest: &str) -> Result<Vec<Unrea
     let query = sqlx::query!(
         r#"-- store::unread_answers
          SELECT id, name, page_bytes, rereads, EXISTS (SELECT FROM other_copies(id)) AS "is_shared!",
-                pending_end IS NOT NULL AS "is_waiting!", extract(epoch FROM clock_timestamp() - listed_at)::bigint AS "age!",
+                added_by IS NOT NULL AS "was_added!",
+                CASE WHEN pending_end IS NOT NULL THEN extract(epoch FROM clock_timestamp() - listed_at)::bigint END AS waiting_seconds,
                 describe_upload(coalesce(upload_id, (SELECT upload_id FROM answers AS kept WHERE id = answers.rereads))) AS content
          FROM answers
          WHERE destination_id = $1 AND (needs_person OR read_at IS NULL)
@@ -67,8 +68,8 @@ pub async fn unread(pool: &Pool, round: Round, digest: &str) -> Result<Vec<Unrea
             content,
             is_rereading: row.rereads.is_some(),
             is_shared: row.is_shared,
-            is_waiting: row.is_waiting,
-            age: Duration::from_secs(row.age.try_into().unwrap_or_default()),
+            was_added: row.was_added,
+            waiting_for: row.waiting_seconds.map(|seconds| Duration::from_secs(seconds.try_into().unwrap_or_default())),
         })
     })
     .collect()
@@ -131,6 +132,8 @@ pub struct RecordedFinding {
     pub why_untied: Option<String>,
     /// The kind of document that an X12 acknowledgment names beside `quote`.
     pub functional_group: Option<String>,
+    /// A destination that shares the folder, and will not read the file, has sent a row with the same identifier.
+    pub fits_absent_rival: bool,
 }
 
 /// The identifiers in a record that may be about one of our rows.
@@ -244,15 +247,15 @@ pub enum ReadingEnd {
 pub async fn conclude(pool: &Pool, answer: Uuid) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::conclude_readings
-           SELECT conclude_readings($1) AS "concluded!""#,
+           SELECT conclude_readings($1, true) AS "concluded!""#,
         answer
     );
     run_and_judge!(pool, "conclude_readings", query)
 }
 
 /// Ends a reading. Its findings then count, or are discarded if the file is unreadable or is not an answer. Returns
-/// false if another reading has begun.
-pub async fn finish(pool: &Pool, reading: Reading, end: &ReadingEnd) -> Result<bool, StoreError> {
+/// false if another reading has begun. `absent` has the destinations that share the folder and will not read the file.
+pub async fn finish(pool: &Pool, reading: Reading, end: &ReadingEnd, absent: &[Uuid]) -> Result<bool, StoreError> {
     let (outcome, why, digest, signer, was_encrypted) = match end {
         ReadingEnd::Read { is_answer, reader_digest, signed_by, was_encrypted } => {
             let outcome = if *is_answer { "read" } else { "other_kind" };
@@ -263,14 +266,15 @@ pub async fn finish(pool: &Pool, reading: Reading, end: &ReadingEnd) -> Result<b
     };
     let query = sqlx::query_scalar!(
         r#"-- store::finish_reading
-           SELECT finish_reading($1, $2, $3, $4, $5, $6, $7) AS "finished!""#,
+           SELECT finish_reading($1, $2, $3, $4, $5, $6, $7, $8) AS "finished!""#,
         reading.answer,
         reading.token,
         outcome,
         why,
         digest,
         signer,
-        was_encrypted
+        was_encrypted,
+        absent
     );
     // This also recomputes the verdicts of the affected jobs, in the same transaction.
     run_and_judge!(pool, "finish_reading", query)

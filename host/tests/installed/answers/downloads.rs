@@ -112,10 +112,10 @@ async fn an_answer_whose_name_is_not_utf_8_is_fetched_over_each_protocol() -> an
     ];
     acme.ok("rm -r partners/acme");
     for (name, to, folder) in &places {
-        std::fs::create_dir_all(folder.join("out"))?;
+        std::fs::create_dir_all(folder.join(OsStr::from_bytes(b"out/f\xe9v")))?;
         acme.add(name, to, &[KEEPS]);
         let reader = format!(
-            "[answers]\nbuiltin = 'csv'\nname = 'out/*.csv'\nperiod_seconds = 600\nevery_seconds = 1\n[answers.options]\n{COLUMNS}"
+            "[answers]\nbuiltin = 'csv'\nname = 'out/*/*.csv'\nperiod_seconds = 600\nevery_seconds = 1\n[answers.options]\n{COLUMNS}"
         );
         acme.ok(&format!("echo \"{reader}\" >>partners/{name}/partner.toml"));
     }
@@ -123,10 +123,12 @@ async fn an_answer_whose_name_is_not_utf_8_is_fetched_over_each_protocol() -> an
     for (name, _, folder) in places {
         acme.becomes(&acme.create_at(name, name), "Completed").await?;
         std::fs::write(
-            folder.join(OsStr::from_bytes(b"out/R\xfcckgabe 5%.csv")),
+            folder.join(OsStr::from_bytes(b"out/f\xe9v/R\xfcckgabe 5%.csv")),
             format!("file,result\n{name},rejected\n"),
         )?;
-        acme.until(&format!("waybill job answers {name}"), "out/R%FCckgabe 5%25.csv").await?.says(0, &["refused"]);
+        acme.until(&format!("waybill job answers {name}"), "out/f%E9v/R%FCckgabe 5%25.csv")
+            .await?
+            .says(0, &["refused"]);
     }
     Ok(())
 }
@@ -147,6 +149,7 @@ async fn answers_and_acknowledgments_are_found_in_dated_folders_without_listing_
         acme.server.make_directory(&format!("/out/{folder}"))?;
     }
     let _host = acme.host().await?;
+    acme.server.forget();
     acme.delivered("first").await?;
     acme.delivered("second").await?;
 
@@ -156,6 +159,12 @@ async fn answers_and_acknowledgments_are_found_in_dated_folders_without_listing_
     acme.tells("second", "refused").await?;
     let is_old = |operation: &Operation| matches!(operation, Operation::List { path } if path.contains("2021"));
     assert!(!acme.server.log().iter().any(|logged| is_old(&logged.operation)));
+
+    acme.server.hook(|event| {
+        let is_closed = event.action == Action::List && event.path.ends_with("/error");
+        is_closed.then(|| Fault::Refuse { code: 3, text: "Permission denied".to_owned() })
+    });
+    acme.until("waybill doctor", "unclear_answer").await?.says(4, &[&format!("out/{today}/error")]);
 
     acme.edit(MANIFEST, "out/*/error", "out/*/*/error");
     acme.run("waybill plugin inspect partners/acme").says(0, &["a refusal would go unseen"]);

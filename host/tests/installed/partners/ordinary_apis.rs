@@ -66,12 +66,13 @@ async fn a_result_is_polled_by_post_and_only_a_named_origin_gets_the_credentials
         Reply::new(if request.header("Authorization").is_some() { 200 } else { 401 }, "")
     })
     .await?;
-    let address = format!("{store}/upload");
+    let (address, result) = (format!("{store}/upload"), Arc::new(Mutex::new("")));
+    let second = Arc::clone(&result);
     let (_api, url) = server(move |request| match (request.method.as_str(), request.target.as_str()) {
         ("POST", "/uploads") => ok(&json!({ "url": address })),
         ("POST", "/imports") => ok(&json!({ "id": "7" })),
         ("POST", "/status") if request.body == r#"{"id": "7"}"# => {
-            ok(&json!({ "state": "done", "rows": [{ "id": 1, "result": "ok" }, { "id": 2, "result": "" }] }))
+            ok(&json!({ "state": "done", "rows": [{ "id": 1, "result": "ok" }, { "id": 2, "result": *second.lock().unwrap() }] }))
         }
         _ => Reply::new(404, ""),
     })
@@ -98,6 +99,10 @@ async fn a_result_is_polled_by_post_and_only_a_named_origin_gets_the_credentials
     acme.until("waybill row find 1", "accepted it").await?;
     acme.run("waybill row find 2").omits(&["accepted it"]);
     assert_eq!(acme.count("answers WHERE needs_person"), 0);
+    // The result is requested again while a row is pending.
+    *result.lock().unwrap() = "rejected";
+    acme.until("waybill job answers day", "refused 1 row").await?;
+    assert_eq!(acme.count("answers"), 2);
     assert_eq!(*seen.lock().unwrap(), [None, Some("Bearer our-token".to_owned())]);
     Ok(())
 }

@@ -59,7 +59,11 @@ async fn del_08_an_untrusted_certificate_is_reported_with_what_to_do_and_nothing
     for (identity, ca_file, words) in [
         (authority.signed(&["store.example"])?, &ours, ["store.example", "not for localhost", "`store`"]),
         (authority.signed(&["127.0.0.1"])?, &ours, ["127.0.0.1", "not for localhost", "`store`"]),
-        (other.signed(&["localhost"])?, &ours, ["not signed by an authority", "ca.pem", "add its certificate there"]),
+        (
+            other.signed(&["localhost"])?,
+            &ours,
+            ["not signed by an authority", "ca.pem", "intermediate certificate", "add its certificate there"],
+        ),
         (Identity::self_signed(&["localhost"])?, &ours, ["not signed by an authority", "ca.pem", "(`ca_file`)"]),
         (expired, &ours, ["expired at 2021-01-01T00:00:00Z", "renewed", "clock"]),
         (early, &ours, ["not valid before 2100-01-01T00:00:00Z", "clock", "replaced"]),
