@@ -144,7 +144,7 @@ async fn answers_and_acknowledgments_are_found_in_dated_folders_without_listing_
     read_answers(&acme, "builtin = 'csv'\nname = 'out/*/*.txt'", COLUMNS)?;
     // This server shows no times, so only the names can tell which folders are old.
     acme.server.set_behaviour(waybill_tests::sftp_server::Behaviour { times: false, ..Default::default() });
-    let today = time::OffsetDateTime::now_utc().date().to_string();
+    let today = acme.ok("psql $DB -Atc 'SELECT current_date'").stdout.trim().to_owned();
     for folder in ["2021-03-04", "2021-03-04/error", &today, &format!("{today}/error")] {
         acme.server.make_directory(&format!("/out/{folder}"))?;
     }

@@ -62,7 +62,11 @@ async fn del_08_an_untrusted_certificate_is_reported_with_what_to_do_and_nothing
         (
             other.signed(&["localhost"])?,
             &ours,
-            ["not signed by an authority", "ca.pem", "intermediate certificate", "add its certificate there"],
+            [
+                "not signed by an authority",
+                "ca.pem",
+                "omits an intermediate certificate; confirm the signing authority with the partner, and add its certificate there",
+            ],
         ),
         (Identity::self_signed(&["localhost"])?, &ours, ["not signed by an authority", "ca.pem", "(`ca_file`)"]),
         (expired, &ours, ["expired at 2021-01-01T00:00:00Z", "renewed", "clock"]),
