@@ -298,9 +298,11 @@ COMMENT ON FUNCTION divide_answer IS
     '`undecided` are those of them that do not count yet. The outcome unrecognized means that the reader has failed '
     'without any finding, and that the text has none of the destination''s identifiers.';
 
-CREATE FUNCTION same_part_at(destination uuid, of_part bigint) RETURNS answer_parts LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION same_part_at(destination uuid, of_part bigint) RETURNS answer_parts
+LANGUAGE plpgsql STABLE SET enable_seqscan = off SET jit = off AS $$
 DECLARE
     own answer_parts := (SELECT one FROM answer_parts AS one WHERE id = of_part);
+    named jsonb := (SELECT jsonb_object_agg(ARRAY[identifier, code]::text, true) FROM identifiers_of_part(own, true));
 BEGIN
     RETURN (
         SELECT other
@@ -310,9 +312,8 @@ BEGIN
           AND other.job_id IS NULL
           AND (other.functional_group = own.functional_group) IS NOT FALSE
           AND EXISTS (
-              SELECT identifier, code FROM identifiers_of_part(own, own.quote IS NULL OR other.quote IS NULL)
-              INTERSECT
-              SELECT identifier, code FROM identifiers_of_part(other, own.quote IS NULL OR other.quote IS NULL)
+              SELECT FROM identifiers_of_part(other, own.quote IS NULL OR other.quote IS NULL)
+              WHERE named ? ARRAY[identifier, code]::text
           )
         ORDER BY other.functional_group IS DISTINCT FROM own.functional_group, other.number LIMIT 1
     );

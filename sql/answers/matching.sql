@@ -242,9 +242,18 @@ COMMENT ON FUNCTION find_or_match_part IS
 
 CREATE FUNCTION find_or_add_part(of_answer uuid, grouping_key text, jobs uuid[], matched_by text, why_unmatched text)
 RETURNS bigint
-LANGUAGE plpgsql AS $$
+LANGUAGE plpgsql SET enable_seqscan = off SET jit = off AS $$
 DECLARE
-    part bigint := (SELECT id FROM public.answer_parts WHERE answer_id = of_answer AND grouped_by = grouping_key);
+    -- A test for equality could be planned with the index of numbers, which would read all of the answer's parts.
+    part bigint := (
+        SELECT id
+        FROM (
+            SELECT * FROM public.answer_parts
+            WHERE (answer_id, grouped_by) >= (of_answer, grouping_key)
+            ORDER BY answer_id, grouped_by LIMIT 1
+        ) AS nearest
+        WHERE (answer_id, grouped_by) = (of_answer, grouping_key)
+    );
 BEGIN
     IF part IS NULL THEN
         INSERT INTO public.answer_parts (answer_id, number, grouped_by, fitting_jobs, job_id, tied_by, why_untied)

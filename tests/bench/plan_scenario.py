@@ -297,8 +297,10 @@ def shared_folder(partner: Partner) -> Iterator[str]:
     yield "one answer is divided between them, and also names rows of neither"
     put("status-1", [*own[: size // 2], *theirs[size // 2 :], *range(10 * size, 11 * size)])
 
-    yield "another fits both, and a person matches it"
-    decide("answer", "tie", put("status-2", own[size // 2 :]), "--job", first)
+    yield "another fits both, and a person matches its acceptances"
+    answer = put("status-2", own[size // 2 :])
+    accepting = partner.rig.sql("SELECT number FROM answer_parts WHERE answer_id = %s AND refusals = 0", answer)
+    decide("answer", "tie", answer, "--part", str(accepting), "--job", first)
 
 
 def unknown_ids(partner: Partner) -> Iterator[str]:

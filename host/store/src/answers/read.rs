@@ -262,20 +262,32 @@ pub enum WhyUntied {
 pub async fn parts(pool: &Pool, answer: Option<Uuid>, jobs: &[Uuid], most: u16) -> Result<Vec<AnswerPart>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::answer_parts
+           WITH part AS MATERIALIZED (
+               SELECT part.*, name, listed_at
+               FROM answer_parts AS part JOIN answers AS answer ON answer.id = part.answer_id
+               WHERE (answer_id = $1 OR job_id = ANY ($2)
+                      OR part.id = ANY (ARRAY(SELECT (fitting.part).id FROM unnest($2) AS job, unmatched_parts(job) AS fitting)))
+                 AND outcome = 'read' AND grouped_by NOT LIKE 'written off %'
+               ORDER BY (job_id IS NULL) = ($1 IS NULL), listed_at, answer.id, number LIMIT $3
+           ),
+           -- With stale statistics, a count for each part would scan the whole table each time.
+           refused_groups AS MATERIALIZED (
+               SELECT jsonb_object_agg(part_id, groups) AS by_part
+               FROM (SELECT part_id, count(*) AS groups FROM answer_rows
+                     WHERE part_id = ANY (ARRAY(SELECT id FROM part)) AND result <> 'accepted' AND result = 'refused' AND is_group
+                     GROUP BY part_id) AS counted
+           )
            SELECT jsonb_build_object(
-                      'answer', answer.id, 'answer_name', name, 'fetched_at', listed_at, 'part', number, 'quoted', quote, 'result', file_result,
+                      'answer', answer_id, 'answer_name', name, 'fetched_at', listed_at, 'part', number, 'quoted', quote, 'result', file_result,
                       'functional_group', functional_group, 'fits_other_destination', is_contested,
                       'code', file_code, 'named_rows', named_rows, 'refused_rows', refusals, 'job', job_id,
                       'notices', (SELECT count(*) FROM answer_notices WHERE part_id = part.id),
-                      'refused_groups', (SELECT count(*) FROM answer_rows WHERE part_id = part.id AND result <> 'accepted' AND result = 'refused' AND is_group),
+                      'refused_groups', coalesce(by_part -> part.id::text, '0'),
                       'delivery_key', (SELECT delivery_key FROM export_jobs WHERE id = part.job_id), 'tied_by', tied_by, 'decided_by', decided_by,
                       'fitting_keys', ARRAY(SELECT (SELECT delivery_key FROM export_jobs WHERE id = one) FROM unnest(fitting_jobs) AS one),
                       'decided_because', decided_because, 'why_untied', why_untied, 'fitting_jobs', fitting_jobs) AS "part!: Json<AnswerPart>"
-           FROM answer_parts AS part JOIN answers AS answer ON answer.id = part.answer_id
-           WHERE (answer_id = $1 OR job_id = ANY ($2)
-                  OR part.id = ANY (ARRAY(SELECT (fitting.part).id FROM unnest($2) AS job, unmatched_parts(job) AS fitting)))
-             AND outcome = 'read' AND grouped_by NOT LIKE 'written off %'
-           ORDER BY (job_id IS NULL) = ($1 IS NULL), listed_at, answer.id, number LIMIT $3"#,
+           FROM part, refused_groups
+           ORDER BY (job_id IS NULL) = ($1 IS NULL), listed_at, answer_id, number"#,
         answer,
         jobs,
         i64::from(most)
