@@ -196,7 +196,7 @@ async fn an_upload_without_a_commit_is_asked_about_before_it_fails_or_starts_aga
     acme.ok("waybill partner resume tus");
 
     let is_complete = completes_early(&api, 1);
-    at_offset(&api, When::After, "0", Fault::Cut);
+    at_offset(&api, When::After, "0", Fault::Status(400));
     acme.becomes(&acme.create_at("tus", "later"), "Failed/NotDelivered").await?;
     is_complete.store(true, Ordering::SeqCst);
     acme.run("waybill partner resume tus");

@@ -223,6 +223,7 @@ async fn a_presigned_address_gets_no_credentials_and_the_commits_reply_is_an_ans
         let (origin, feed) = scripted.lock().unwrap().clone();
         let body = match request.target.as_str() {
             "/documents" => json!({ "document": { "id": "a\"b", "url": format!("{origin}/in?sig={SIGNATURE}") } }),
+            "/feeds" if feed == "lost" => return Some(Fault::Cut),
             "/feeds" => json!({ "errors": [{ "id": 2, "message": "no such name" }] }),
             _ => return None,
         };
@@ -255,11 +256,9 @@ async fn a_presigned_address_gets_no_credentials_and_the_commits_reply_is_an_ans
                 && logged.request.body.starts_with(b"id,name"))
     );
 
-    next.lock().unwrap().1 = "x".repeat(2000);
-    acme.becomes(&send(&acme, "garbled"), "OutcomeUnknown").await?;
-    acme.ok(
-        "waybill job settle garbled --outcome delivered --reason asked --evidence call; waybill partner resume crm",
-    );
+    next.lock().unwrap().1 = "lost".to_owned();
+    acme.becomes(&send(&acme, "lost"), "OutcomeUnknown").await?;
+    acme.ok("waybill job settle lost --outcome delivered --reason asked --evidence call");
     acme.ok("waybill answer fetch crm");
     acme.until(NEEDS_PERSON, "commit was lost").await?;
     host.stop();
