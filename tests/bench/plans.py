@@ -51,6 +51,7 @@ EXEMPT = {
         take_over_ledger""",
     "They are about unreadable, packed or ambiguous answers as a whole.": """delivery_with_identifier dismiss_replaced_answers
         end_report has_unknown_age replace_unreadable_answer dismiss_incomplete_answer report_lost_download""",
+    "Its only statement that is not reached removes a receipt without rows.": "contest",
     "They mask the names of some jobs, and read no rows.": "piece_masks mask_piece_value",
     "It looks one row up by its key.": "batch_of_sent_row",
     "It reads the last entry of an index.": "rows_changed_at",

@@ -91,7 +91,7 @@ async fn read_one(
     answer: &UnreadAnswer,
     last_download: Option<&(Uuid, SpoolFile)>,
 ) -> Result<(), RoundError> {
-    let absent_rivals = &rivals::absent(visit, answer).await?;
+    let absent_rivals = &rivals::absent(visit.pool, visit.round, answer, &visit.path_of(&answer.name)).await?;
     let visit = &Visit { absent_rivals, ..*visit };
     let readers = visit.readers_of(&answer.name);
     let visit = readers.first().unwrap_or(visit);

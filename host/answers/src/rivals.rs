@@ -6,12 +6,13 @@ use waybill_rules::answers::AnswerResult;
 use waybill_rules::answers::identifiers::with_hyphens;
 use waybill_rules::ids::TenantId;
 use waybill_source::{RowLabel, RowSecret};
+use waybill_store::Pool;
 use waybill_store::answers::downloads;
+use waybill_store::answers::fetching::Round;
 use waybill_store::answers::reading::{RecordIdentifiers, RecordedFinding, UnreadAnswer};
 use waybill_store::rows::records;
 
 use crate::error::RoundError;
-use crate::visit::Visit;
 
 /// One reader of such a destination.
 pub(crate) struct AbsentRival {
@@ -35,11 +36,16 @@ impl AbsentRival {
 }
 
 /// A destination is absent if no host serves it, or if a person has added the answer.
-pub(crate) async fn absent(visit: &Visit<'_>, answer: &UnreadAnswer) -> Result<Vec<AbsentRival>, RoundError> {
-    let (mut rivals, path) = (Vec::new(), visit.path_of(&answer.name));
-    for neighbor in downloads::neighbors(visit.pool, visit.round).await? {
-        for (rules, _) in neighbor.readers_of(&path).filter(|_| answer.was_added || !neighbor.is_served) {
-            let ledgers = records::of_tenant(visit.pool, TenantId(neighbor.tenant), Some(neighbor.id)).await?;
+pub(crate) async fn absent(
+    pool: &Pool,
+    round: Round,
+    answer: &UnreadAnswer,
+    path: &str,
+) -> Result<Vec<AbsentRival>, RoundError> {
+    let mut rivals = Vec::new();
+    for neighbor in downloads::neighbors(pool, round).await? {
+        for (rules, _) in neighbor.readers_of(path).filter(|_| answer.was_added || !neighbor.is_served) {
+            let ledgers = records::of_tenant(pool, TenantId(neighbor.tenant), Some(neighbor.id)).await?;
             let ledger =
                 ledgers.iter().find(|ledger| !ledger.is_retired && Some(&ledger.query) == rules.query.as_ref());
             rivals.push(AbsentRival {
