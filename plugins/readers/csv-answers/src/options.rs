@@ -24,6 +24,7 @@ use waybill_guest::{Declaration, Failure};
 pub const COUNTS: [(&str, Option<Verdict>); 3] =
     [("total_count", None), ("accepted_count", Some(Verdict::Accepted)), ("refused_count", Some(Verdict::Refused))];
 
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct Options {
     pub row_columns: Vec<String>,
     pub line_column: Option<String>,
