@@ -77,7 +77,7 @@ async fn two_runs_build_one_after_the_other_so_that_no_order_is_split() -> anyho
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_order_that_becomes_due_in_the_middle_of_a_build_is_sent_whole() -> anyhow::Result<()> {
-    // The ledger is offered 32,768 rows at a time, and the query waits for a lock after the first such chunk.
+    // The order is longer than the ledger's usual chunk of 32,768 rows, and the query waits for a lock after those.
     const LINES: usize = 45_000;
     let acme = warehouse().await?;
     let query = format!(
@@ -91,8 +91,9 @@ async fn an_order_that_becomes_due_in_the_middle_of_a_build_is_sent_whole() -> a
 
     let _lock = hold_lock(&acme, "SELECT pg_advisory_xact_lock(7)").await?;
     acme.create("tue");
-    let has_begun = || acme.count("row_batches WHERE built_at IS NULL AND rows_read > 0") > 0;
-    wait::until("the first chunk", async || Ok(has_begun().then_some(()))).await?;
+    let waiting = "pg_locks JOIN pg_database ON pg_database.oid = database \
+                   WHERE datname = current_database() AND locktype = 'advisory' AND objid = 7 AND NOT granted";
+    wait::until("the query to reach the lock", async || Ok((acme.count(waiting) > 0).then_some(()))).await?;
     acme.ok("waybill job give-up mon --rows owed --reason corrected");
     release_lock(&acme);
     acme.becomes("tue", "Completed").await?;
