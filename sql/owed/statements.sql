@@ -168,6 +168,13 @@ COMMENT ON FUNCTION line_of_run IS
     'pieces. `pieces` is the number of pieces in the line, and `files_in_set` in the result is how many the run has in '
     'all.';
 
+CREATE FUNCTION jobs_delivered_between(destination uuid, since timestamptz, before timestamptz) RETURNS SETOF uuid
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+    SELECT (job).id FROM files_sent_between(destination, since, before) WHERE arrival = 'delivered'
+$$;
+COMMENT ON FUNCTION jobs_delivered_between IS 'Returns the jobs whose files a statement counts as delivered.';
+GRANT EXECUTE ON FUNCTION jobs_delivered_between TO waybill_api;
+
 CREATE FUNCTION statement_of(destination uuid, since timestamptz, before timestamptz, max_count integer, by_run boolean)
 RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off

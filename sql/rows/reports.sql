@@ -238,7 +238,7 @@ COMMENT ON FUNCTION sums_of IS
     'file about which the partner''s answers disagree counts only as sent.';
 
 CREATE FUNCTION owed_rows_at(destination uuid)
-RETURNS TABLE (query text, batch bigint, why text, words text[], cause text)
+RETURNS TABLE (query text, batch bigint, why text, words text[], cause text, key uuid)
 LANGUAGE sql STABLE AS $$
     SELECT ledger.query, owed.*
     FROM public.row_records AS ledger,
@@ -253,14 +253,14 @@ LANGUAGE sql STABLE AS $$
                         WHEN is_missing THEN 'missing'
                         ELSE why
                     END,
-                    words, CASE why WHEN 'bad' THEN cause END
+                    words, CASE why WHEN 'bad' THEN cause END, key
              FROM public.owed_rows_in(ledger.id)
              UNION ALL
              -- The rows of files that did not arrive are owed even before the next build adds them to `row_debts`.
-             SELECT one.id, 'due', NULL, NULL
+             SELECT one.id, 'due', NULL, NULL, owed_again.key
              FROM public.row_batches AS one, public.rows_to_owe_again(one) AS positions,
                   LATERAL (
-                      SELECT FROM public.row_entries AS entry
+                      SELECT entry.key FROM public.row_entries AS entry
                       WHERE NOT isempty(positions)
                         AND batch_id = one.id
                         AND is_current

@@ -24,12 +24,12 @@ COMMENT ON FUNCTION note_search_terms IS
     'is searchable.';
 GRANT EXECUTE ON FUNCTION note_search_terms TO waybill_api, waybill_worker;
 
-CREATE FUNCTION rows_with_terms(terms uuid[]) RETURNS TABLE (term uuid, key uuid)
+CREATE FUNCTION rows_with_terms(terms uuid[], max_rows integer) RETURNS TABLE (term uuid, key uuid)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
     SELECT wanted, found.key
-    FROM unnest(terms) AS wanted, LATERAL (SELECT key FROM row_search_terms WHERE term = wanted LIMIT 100) AS found
+    FROM unnest(terms) AS wanted, LATERAL (SELECT key FROM row_search_terms WHERE term = wanted LIMIT max_rows) AS found
 $$;
-COMMENT ON FUNCTION rows_with_terms IS 'Returns the key digests of up to 100 rows for each of these search terms.';
+COMMENT ON FUNCTION rows_with_terms IS 'Returns the key digests of up to max_rows rows for each of these search terms.';
 GRANT EXECUTE ON FUNCTION rows_with_terms TO waybill_api;
 
 CREATE FUNCTION batches_with_row(key_digest uuid) RETURNS SETOF row_batches

@@ -1,9 +1,7 @@
 -- The details of single rows, for the page of one row and for the table of a file's refused and invalid rows. A row is
 -- identified by the digest of its key.
 
-CREATE FUNCTION row_in_file(
-    of_job uuid, key_digest uuid, OUT query text, OUT amount text, OUT currency text, OUT is_skipped boolean
-)
+CREATE FUNCTION row_in_file(of_job uuid, key_digest uuid, OUT query text, OUT amount text, OUT currency text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 BEGIN
     SELECT (
@@ -11,9 +9,8 @@ BEGIN
                FROM row_records AS ledger
                WHERE id = (SELECT record_id FROM row_batches WHERE id = entry.batch_id)
            ),
-           sent.amount, sent.currency,
-           CASE WHEN NOT entry.is_current THEN (batch_of_sent_row(key_digest)).kind = 'skip' END
-    INTO query, amount, currency, is_skipped
+           sent.amount, sent.currency
+    INTO query, amount, currency
     FROM (SELECT * FROM entries_of_row(key_digest) OFFSET 0) AS entry
     JOIN rows_in_file_of((SELECT job FROM export_jobs AS job WHERE id = of_job)) AS carried
         ON carried.batch_id = entry.batch_id AND entry.position <@ carried.positions
@@ -23,8 +20,8 @@ BEGIN
     LIMIT 1;
 END $$;
 COMMENT ON FUNCTION row_in_file IS
-    'Returns the query of a row, and the amount and currency that it had in a job''s file. is_skipped is true if a '
-    'person has skipped the row or written it off since. All are null if the file did not have the row.';
+    'Returns the query of a row, and the amount and currency that it had in a job''s file. All are null if the '
+    'file did not have the row.';
 GRANT EXECUTE ON FUNCTION row_in_file TO waybill_api;
 
 CREATE FUNCTION invalid_rows_of(of_job uuid) RETURNS jsonb

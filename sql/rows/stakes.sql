@@ -21,26 +21,8 @@ BEGIN
         RETURN;
     END IF;
     FOR carried IN
-        -- The summary file of a set counts as having all rows that its builder has read. The partner may have accepted
-        -- those rows in the set's other files, so the positions of accepted files are subtracted.
         SELECT batch.id, may_repeat_found_file(batch) AS may_repeat,
-               one.positions - (
-                   SELECT coalesce(range_agg(other.positions), '{}')
-                   FROM jobs_with_batch(batch) AS other
-                   WHERE (other.job).delivery_key <> this_job.delivery_key
-                     AND other.positions <@ one.positions
-                     AND coalesce(
-                         (
-                             SELECT result IN ('accepted', 'partly_accepted')
-                             FROM job_answers
-                             WHERE job_id = (other.job).id
-                         ),
-                         EXISTS (
-                             SELECT FROM export_attempt_events
-                             WHERE job_id = (other.job).id AND detail @? '$.acknowledgments[*] ? (@.says == "accepted")'
-                         )
-                     )
-               ) AS positions
+               one.positions - positions_accepted_elsewhere(this_job, batch, one.positions) AS positions
         FROM rows_in_file_of(this_job) AS one
         JOIN row_batches AS batch ON batch.id = one.batch_id
         JOIN row_records AS ledger ON ledger.id = record_id

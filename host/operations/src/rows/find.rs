@@ -161,7 +161,7 @@ async fn by_other_names<'a>(
         terms.extend(secret.search_term(column, value).map(|term| (term, (*record, format!("{column}={value}")))));
     }
     let [of_terms, of_labels] = [&terms, &labels].map(|digests| digests.keys().copied().collect::<Vec<_>>());
-    let found = search::rows_with(pool, &of_terms, &of_labels).await?.into_iter().filter_map(|(digest, id)| {
+    let found = search::rows_with(pool, &of_terms, &of_labels, 100).await?.into_iter().filter_map(|(digest, id)| {
         let (record, name) = terms.get(&digest).or(labels.get(&digest))?;
         Some(Candidate { record, id, name: name.clone(), key: None })
     });

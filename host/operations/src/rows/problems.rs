@@ -86,7 +86,7 @@ impl ProblemRows {
 }
 
 async fn verdicts(pool: &Pool, files: &[Uuid], skip: u32, most: u16) -> Result<Vec<RowVerdict>, OperationError> {
-    let mut rows = read::not_accepted(pool, files, skip, most).await?;
+    let mut rows = read::not_accepted(pool, files, skip..skip.saturating_add(most.into()), false).await?;
     for row in &mut rows {
         row.reason_code = codes::explain(row.reader.as_deref(), &row.code, row.reason.as_deref());
         row.is_duplicate = codes::is_duplicate(row.reader.as_deref(), &row.code, row.reason.as_deref());

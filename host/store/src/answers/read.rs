@@ -4,6 +4,7 @@
 //! is matched to a job.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::ops::RangeInclusive;
 
 use schemars::JsonSchema;
@@ -20,6 +21,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::{run, run_by_index};
 use crate::database::timestamp::Timestamp;
+use crate::rows::lists::WriteOff;
 
 /// A file that was fetched from a partner, or what a person has added in its place.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -339,6 +341,29 @@ pub struct RowVerdict {
     /// A person can retry it or give it up.
     #[serde(default)]
     pub awaits_decision: bool,
+    /// The query whose ledger has the row.
+    pub query: Option<String>,
+    /// The bank has returned a payment that it had taken.
+    #[serde(default)]
+    pub is_return: bool,
+    /// When a host saw the answer.
+    pub seen_at: Option<Timestamp>,
+    /// What has become of a refusal. Null for a whole file, and for a row that is not refused.
+    pub decision: Option<RefusalDecision>,
+    pub write_off: Option<WriteOff>,
+}
+
+/// What has become of a refused or returned row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RefusalDecision {
+    /// Nobody has decided yet.
+    Open,
+    /// It is owed again, or was sent again.
+    Retried,
+    WrittenOff,
+    /// The partner has it from another file.
+    Delivered,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -350,8 +375,15 @@ pub enum VerdictSubject {
 }
 
 /// Lists the rows, groups and files of these jobs that the answers refuse or leave undecided, in the answers' order.
-pub async fn not_accepted(pool: &Pool, jobs: &[Uuid], skip: u32, most: u16) -> Result<Vec<RowVerdict>, StoreError> {
-    let query = sqlx::query_file_scalar!("src/answers/not_accepted.sql", jobs, i64::from(skip), i64::from(most));
+/// `with_whole_files` adds each row of a file that was refused as a whole.
+pub async fn not_accepted(
+    pool: &Pool,
+    jobs: &[Uuid],
+    page: Range<u32>,
+    with_whole_files: bool,
+) -> Result<Vec<RowVerdict>, StoreError> {
+    let (skip, most) = (i64::from(page.start), i64::from(page.end.saturating_sub(page.start)));
+    let query = sqlx::query_file_scalar!("src/answers/not_accepted.sql", jobs, skip, most, with_whole_files);
     Ok(run_by_index!(pool, "rows_not_accepted", query.fetch_all)?.into_iter().map(|Json(row)| row).collect())
 }
 

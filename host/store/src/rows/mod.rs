@@ -10,6 +10,7 @@ pub mod change;
 pub mod decisions;
 pub mod first_file;
 pub mod labels;
+pub mod lists;
 pub mod of_job;
 pub mod owed;
 pub mod preview;

@@ -28,15 +28,22 @@ pub async fn note_terms(pool: &Pool, batch: i64, columns: &[String], terms: &[(U
     run!(pool, "note_search_terms", query.execute).map(drop)
 }
 
-/// The rows that have one of these search terms or labels. Each result is the term or label, and the digest of the row's key.
-pub async fn rows_with(pool: &Pool, terms: &[Uuid], labels: &[Uuid]) -> Result<Vec<(Uuid, Uuid)>, StoreError> {
+/// The rows that have one of these search terms or labels, up to `most` for each term. Each result is the term or label,
+/// and the digest of the row's key.
+pub async fn rows_with(
+    pool: &Pool,
+    terms: &[Uuid],
+    labels: &[Uuid],
+    most: u32,
+) -> Result<Vec<(Uuid, Uuid)>, StoreError> {
     let query = sqlx::query!(
         r#"-- store::rows_with_terms
-           SELECT term AS "term!", key AS "key!" FROM rows_with_terms($1)
+           SELECT term AS "term!", key AS "key!" FROM rows_with_terms($1, $3)
            UNION ALL
            SELECT label, unnest(rows_with_label(label)) FROM unnest($2::uuid[]) AS label"#,
         terms,
-        labels
+        labels,
+        most.cast_signed()
     );
     Ok(run!(pool, "rows_with_terms", query.fetch_all)?.into_iter().map(|row| (row.term, row.key)).collect())
 }
@@ -145,21 +152,30 @@ pub async fn invalid_rows(pool: &Pool, job: Uuid) -> Result<Vec<InvalidRow>, Sto
     Ok(run!(pool, "invalid_rows_of", query.fetch_one)?.0)
 }
 
-/// Those of the requested rows that belong to one ledger.
+/// Those of the requested rows that belong to one ledger, and that were found with the same parameters.
 pub struct RowsOfLedger {
     pub record: i32,
     pub keys: Vec<Uuid>,
     /// A value of `:delivered_until` with which the query has returned each of them.
     pub since: OffsetDateTime,
+    /// The parameters of the job that found them. For rows that no job has found, they are those of the ledger's latest job.
+    pub scope: Option<serde_json::Value>,
 }
 
+/// The groups that were found last come first.
 pub async fn by_ledger(pool: &Pool, keys: &[Uuid]) -> Result<Vec<RowsOfLedger>, StoreError> {
     let query = sqlx::query_as!(
         RowsOfLedger,
         r#"-- store::rows_by_ledger
-           SELECT record_id AS "record!", array_agg(key) AS "keys!", min(coalesce(least(since, horizon), 'epoch')) AS "since!"
-           FROM unnest($1::uuid[]) AS key, LATERAL (SELECT * FROM batches_with_row(key) ORDER BY kind = 'file' DESC, id DESC LIMIT 1) AS batch
-           GROUP BY record_id ORDER BY record_id"#,
+           SELECT record_id AS "record!", array_agg(key) AS "keys!", min(coalesce(least(since, horizon), 'epoch')) AS "since!",
+                  job.scope AS "scope?"
+           FROM unnest($1::uuid[]) AS key
+           CROSS JOIN LATERAL (SELECT * FROM batches_with_row(key) ORDER BY kind = 'file' DESC, id DESC LIMIT 1) AS batch
+           LEFT JOIN LATERAL (
+               SELECT scope FROM export_jobs WHERE id = coalesce(batch.job_id, (
+                   SELECT job_id FROM row_batches WHERE record_id = batch.record_id AND kind = 'file' ORDER BY id DESC LIMIT 1))
+               OFFSET 0) AS job ON true
+           GROUP BY record_id, job.scope ORDER BY max(batch.id) DESC"#,
         keys
     );
     run!(pool, "rows_by_ledger", query.fetch_all)
