@@ -46,9 +46,11 @@ SQL
 link=$(grep -o 'http[^ ]*/login/link[^ ]*' host.log)
 curl -fsS -c cookies "$link"
 job=$(psql -At "$database" -c "SELECT id FROM export_jobs WHERE delivery_key = 'model'")
+# Each of the inbox's first ten rows has a button, whose advice is what Today's page pays for.
+[ "$(curl -fsS -b cookies "${link%login*}" | grep -o 'Create a new job…' | wc -l)" = 10 ] || { echo 'the inbox lacks its buttons' >&2; exit 1; }
 for page in "jobs/$job" jobs 'jobs?q=destination:branch-7+before:200d' 'jobs?q=state:unknown' 'jobs?q=copy-500000' charts partners '?date=yesterday' ''; do
     for _ in {1..100}; do
         curl -fsS -b cookies -o /dev/null -w '%{time_total}\n' "${link%login*}$page"
     done | sort -n | awk -v page="/$page" 'NR == 50 { median = $1 }
-        NR == 95 { printf "p95 %3.0f ms  median %3.0f ms  %s\n", $1 * 1000, median * 1000, page }'
-done
+        NR == 95 { printf "p95 %3.0f ms  median %5.1f ms  %s\n", $1 * 1000, median * 1000, page }'
+done | awk '{ print } NR == 1 { job = $5 } END { printf "Today takes %.1f times as long as the page of a job.\n", $5 / job }'

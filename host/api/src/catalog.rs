@@ -99,6 +99,7 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<owed::ShowDayByTenant>().limited(ByFilter),
     Endpoint::of::<owed::ShowLastDays>().limited(ByFilter),
     Endpoint::of::<owed::ShowAttention>().limited(ByFilter),
+    Endpoint::of::<owed::ListAdvice>().limited(ByFilter),
     Endpoint::of::<overview::ListConcerns>().limited(ByFilter),
     Endpoint::of::<overview::ShowStatistics>(),
     Endpoint::of::<installation::ListTenants>().limited(NotNeeded),

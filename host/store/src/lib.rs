@@ -55,7 +55,7 @@ pub use attempts::finish_delivery::{DeliveryOutcome, Finish, finish_delivery};
 pub use attempts::finish_failed::finish_failed;
 pub use attempts::finish_stopped::finish_stopped;
 pub use attempts::intend_publish::{intend_publish, intend_publish_with, witness_fence};
-pub use attempts::policy_facts::{PolicyFacts, job_conditions, policy_facts};
+pub use attempts::policy_facts::{PolicyFacts, conditions_of_jobs, job_conditions, policy_facts};
 pub use attempts::reject::reject;
 pub use attempts::release::{Release, Released, release};
 pub use attempts::renew::renew;
@@ -80,7 +80,7 @@ pub use destinations::agreement_in_force::{
 pub use destinations::clear_pause::clear_pause;
 pub use destinations::destination_state::{
     Attention, DestinationPause, DestinationState, all_destinations, destination_state, destinations_among,
-    destinations_of,
+    destinations_of, time_zones,
 };
 pub use destinations::disabled::{Disabled, disabled};
 pub use destinations::find_check::find_check;
@@ -115,7 +115,7 @@ pub use jobs::create_once::{
     CreatedOnce, EarlierCreation, KeyedCreation, RecordedCreation, create_once, created_before, earlier_creation,
 };
 pub use jobs::edit_terms::{Edit, TermsEdit, edit_terms};
-pub use jobs::find_job::{NamedJob, find_job, find_tenant_job, jobs_named};
+pub use jobs::find_job::{NamedJob, find_job, find_tenant_job, jobs_named, jobs_of_deliveries};
 pub use jobs::list_jobs::{
     JobCursor, JobFilter, JobPage, JobSearch, LARGEST_PAGE, list_jobs, list_jobs_of_tenants, noteworthy_jobs,
 };

@@ -49,8 +49,12 @@ impl Operation for ReconcileJob {
         };
         let pending = jobs::prepare_decision(&context.pool, context.job(&self.job).await?, &request).await?;
         pending.require_possible(self.outcome)?;
-        let decision =
-            Decision::of(&pending, jobs::reconciliation_consequence(&pending.record.job, self.outcome).to_owned());
+        let decision = Decision::of(
+            context,
+            &pending,
+            jobs::reconciliation_consequence(&pending.record.job, self.outcome).to_owned(),
+        )
+        .await?;
         if self.dry_run {
             return Ok(decision.shown());
         }
@@ -116,7 +120,8 @@ impl Operation for CorrectJob {
         };
         let pending = jobs::prepare_decision(&context.pool, context.job(&self.job).await?, &request).await?;
         pending.require_possible(self.to)?;
-        let mut decision = Decision::of(&pending, jobs::correction_consequence(&pending.record.job, corrected));
+        let mut decision =
+            Decision::of(context, &pending, jobs::correction_consequence(&pending.record.job, corrected)).await?;
         if self.dry_run {
             return Ok(decision.shown());
         }
@@ -164,18 +169,18 @@ pub struct Decision {
 }
 
 impl Decision {
-    fn of(pending: &jobs::PendingDecision, means: String) -> Self {
+    async fn of(context: &Context, pending: &jobs::PendingDecision, means: String) -> Result<Self> {
         let record = &pending.record;
         let was = words::state(record.job.status, record.job.failure_reason);
-        Self {
+        Ok(Self {
             job: record.job.id,
             attempt: pending.attempt,
             was,
             stood: record.status(),
-            told: record.timeline(),
+            told: record.timeline(&context.pool).await?,
             means,
             keyed_rows: None,
-        }
+        })
     }
 
     fn shown(self) -> Done<Self> {

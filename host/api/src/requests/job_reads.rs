@@ -232,7 +232,7 @@ impl Operation for JobEvents {
                 .later_looks()
                 .is_some_and(|looks| matches!(looks.next, store::ComingLook::Due | store::ComingLook::UnderWay)),
             commit_reply,
-            events: record.timeline(),
+            events: record.timeline(&context.pool).await?,
         })
     }
 }
@@ -304,7 +304,7 @@ impl Operation for DownloadHistory {
         };
         Ok(JobHistory {
             job: jobs::show(pool, job).await?,
-            told: jobs::record(pool, job).await?.timeline(),
+            told: jobs::record(pool, job).await?.timeline(pool).await?,
             events: store::events_of(pool, job.id).await?.into_iter().map(event).collect(),
             requests: store::audit::list(pool, &about_the_job, None, 500)
                 .await?

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_operations::explain::{self, JobAdvice};
 use waybill_operations::owed::attention::{self, Attention};
 use waybill_operations::owed::day::{self, Day, DayQuery, TenantDay};
 use waybill_operations::owed::dismiss::{OneDismissal, dismiss};
@@ -11,6 +12,7 @@ use waybill_operations::owed::states::{FileState, label, reason};
 use waybill_operations::words::counted;
 use waybill_operations::{OperationError, destinations, times};
 use waybill_rules::access::AccessRole;
+use waybill_rules::job::model::Job;
 use waybill_store::LARGEST_PAGE;
 use waybill_store::owed::problems;
 
@@ -129,6 +131,32 @@ impl Operation for ShowAttention {
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let tenants = context.caller.grants.tenants(AccessRole::Reader);
         attention::read(&context.pool, tenants.as_deref(), context.destinations(), context.caller.token).await
+    }
+}
+
+/// Show the recommended action and the open amount of up to 50 jobs.
+///
+/// The advice is that of each job's explanation. A job that you may not see is left out.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ListAdvice {
+    /// The full ids of the jobs.
+    #[serde(default)]
+    pub jobs: Vec<Uuid>,
+}
+
+impl Operation for ListAdvice {
+    type Answer = Vec<JobAdvice>;
+    const ROUTE: Route = Route { scope: Scope::Granted, ..Route::get("installation.advice", "/attention/advice") };
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        if self.jobs.len() > 50 {
+            return Err(OperationError::invalid("name at most 50 jobs"));
+        }
+        let is_visible = |job: &Job| {
+            context.caller.grants.allow(AccessRole::Reader, Some(job.tenant)) && context.sees(job.destination)
+        };
+        Box::pin(explain::advise(&context.pool, &self.jobs, is_visible)).await
     }
 }
 

@@ -1,15 +1,14 @@
 //! The inbox: what needs a person, the worst first, each row with its one button.
 
-use futures::future::try_join_all;
 use maud::{Markup, html};
 use serde_json::json;
 use uuid::Uuid;
 use waybill_api::requests::installation::{AcknowledgeFindings, ListHosts};
-use waybill_api::requests::job_reads::ExplainJob;
+use waybill_api::requests::owed::ListAdvice;
 use waybill_api::verbs::Resume;
+use waybill_operations::explain::JobAdvice;
 use waybill_operations::owed::attention::Attention;
 use waybill_operations::owed::inbox::{self, About, Item};
-use waybill_operations::{OperationError, row_words};
 use waybill_rules::attention::AttentionKind;
 use waybill_store::health::Concern;
 
@@ -19,7 +18,7 @@ use crate::widgets::days::state_badge;
 use crate::widgets::form::Form;
 use crate::widgets::text::{number, prose, recent};
 
-/// The button of a job's row takes the job's whole explanation. So further rows are folded away, and only lead to their pages.
+/// Further rows are folded away. They only lead to their pages, so their advice is not read.
 const SHOWN_AT_FIRST: usize = 10;
 
 /// Keeps only what is about one destination.
@@ -38,11 +37,12 @@ pub(super) fn items<'a>(visit: &Visit<'_>, needs: &'a Attention) -> Vec<Item<'a>
 pub(super) async fn card(visit: &Visit<'_>, needs: &Attention) -> Result<Markup> {
     let all = items(visit, needs);
     let (first, more) = all.split_at(all.len().min(SHOWN_AT_FIRST));
-    let first = try_join_all(first.iter().map(|item| row_with_action(visit, item))).await?;
+    let jobs: Vec<_> = first.iter().filter_map(|item| item.about.job()).collect();
+    let advice = if jobs.is_empty() { Vec::new() } else { visit.ask(ListAdvice { jobs }).await? };
     Ok(html! { @if !all.is_empty() {
         section #attention.card aria-label="Needs attention" {
             h2 { "Needs attention " span.count { (all.len()) } }
-            ul.inbox { @for row in first { (row) } }
+            ul.inbox { @for item in first { (row_with_action(visit, item, &advice)) } }
             @if !more.is_empty() { details #more-attention {
                 summary { (more.len()) " more" }
                 ul.inbox { @for item in more { (row(visit, item, None, None)) } }
@@ -54,23 +54,15 @@ pub(super) async fn card(visit: &Visit<'_>, needs: &Attention) -> Result<Markup>
     } })
 }
 
-async fn row_with_action(visit: &Visit<'_>, item: &Item<'_>) -> Result<Markup> {
+fn row_with_action(visit: &Visit<'_>, item: &Item<'_>, all: &[JobAdvice]) -> Markup {
     let own = &item.about.place().map_or_else(|| visit.clone(), |(tenant, _)| visit.within(tenant));
     let Some(job) = item.about.job() else {
         let form = form_without_job(item.about).filter(|form| form.is_allowed(own));
-        return Ok(row(visit, item, None, form.map(|form| form.about(&item.title).button(own))));
+        return row(visit, item, None, form.map(|form| form.about(&item.title).button(own)));
     };
-    let explained = async {
-        let story = own.ask(ExplainJob { job: job.to_string() }).await?;
-        let amount = story.keyed_rows.as_ref().and_then(|rows| row_words::total(&rows.sums));
-        Ok((amount, in_a_row(own, job, &story, &item.title).await?))
-    };
-    match explained.await {
-        Ok((amount, button)) => Ok(row(visit, item, amount.as_deref(), button)),
-        // The job's page says why it cannot be shown, and the other rows are still wanted.
-        Err(OperationError::Refused(_)) => Ok(row(visit, item, None, None)),
-        Err(error) => Err(error),
-    }
+    let advice = all.iter().find(|advice| advice.job.job == job);
+    let amount = advice.and_then(|advice| advice.open_amount.as_deref());
+    row(visit, item, amount, advice.and_then(|advice| in_a_row(own, advice, &item.title)))
 }
 
 fn form_without_job(about: About<'_>) -> Option<Form> {

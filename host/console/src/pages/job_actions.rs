@@ -4,11 +4,10 @@ use maud::{Markup, html};
 use serde_json::json;
 use uuid::Uuid;
 use waybill_api::requests::fields::job_tag;
-use waybill_api::requests::job_reads::ShowJob;
 use waybill_api::requests::{holds, job_changes, partners, periods, replacements};
 use waybill_api::verbs::{GiveUp, Resend, Resume, Retry, Settle};
 use waybill_operations::destinations::DestinationSummary;
-use waybill_operations::explain::{Consequence, OfferedStep, Story};
+use waybill_operations::explain::{Consequence, JobAdvice, OfferedStep, Recommendation, Story};
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::words::without_commands;
 use waybill_operations::{Action, Input, Outcome};
@@ -16,7 +15,7 @@ use waybill_rules::access::AccessRole;
 use waybill_store::rows::owed::WhyOwed;
 
 use super::kept_files;
-use crate::visit::{Result, Visit};
+use crate::visit::Visit;
 use crate::widgets::form::{Form, optional};
 use crate::widgets::text::{label, place_of, prose};
 
@@ -34,21 +33,47 @@ pub(super) struct Actions<'a> {
     pub destinations: &'a [DestinationSummary],
 }
 
+/// What the form of an action depends on. A job's page and a row of the inbox both have this.
+struct Offer<'a> {
+    visit: &'a Visit<'a>,
+    job: &'a JobSummary,
+    recommended: Option<&'a Recommendation>,
+    next: &'a [OfferedStep],
+    destinations: &'a [DestinationSummary],
+}
+
+impl Offer<'_> {
+    fn meaning(&self, action: &Action) -> Option<String> {
+        self.next.iter().find(|step| step.action.as_ref() == Some(action)).map(means)
+    }
+
+    /// True if a replacement would send the kept file, and could build a new one instead.
+    fn can_build_anew(&self) -> bool {
+        let sends_kept_file = self.next.iter().any(|step| step.consequences.contains(&Consequence::SendsKeptFile));
+        sends_kept_file && self.job.set.is_none() && self.job.resends.is_none() && self.job.piece_of.is_none()
+    }
+}
+
 impl Actions<'_> {
+    fn offer(&self) -> Offer<'_> {
+        let Self { visit, job, story, destinations } = *self;
+        Offer { visit, job, recommended: story.recommended.as_ref(), next: &story.next, destinations }
+    }
+
     /// The advice, with the one button that carries it out, and the way out for a file that is no longer needed.
     pub fn recommended(&self) -> Markup {
         let recommended = self.story.recommended.as_ref();
         if let Some(recommended) = recommended.filter(|_| self.is_decided_by_row()) {
             return html! { div.advice { p { (prose(self.visit, &recommended.advice)) } } };
         }
-        let way_out = self.way_out().and_then(|action| form(self, action, false));
+        let way_out = self.way_out().and_then(|action| form(&self.offer(), action, false));
         html! { @if recommended.is_some() || way_out.is_some() { div.advice {
             @if let Some(recommended) = recommended.filter(|one| !matches!(one.action, Some(Action::Approve { checksum: Some(_), .. })) || self.job.comparison.is_none()) { p { (prose(self.visit, &recommended.advice)) } }
             div.buttons {
                 @if let Some((recommended, action)) = recommended.and_then(|one| Some((one, one.action.as_ref()?))) { div.recommended {
-                    @if let Some(form) = first_sending(self.story) { (self.at_once("send", &form)) }
-                    @else if let Some(form) = settlement(self.visit, self.story) { (form.button(self.visit)) }
-                    @else { (self.button(action, &self.meaning(action).unwrap_or_else(|| recommended.advice.clone()))) }
+                    @if let Some(form) = first_sending(&self.offer()) { (self.at_once("send", &form)) }
+                    @else if let Some(form) = settlement(&self.offer()) { (form.button(self.visit)) }
+                    @else { (self.button(action, &self.offer().meaning(action).unwrap_or_else(|| recommended.advice.clone()))) }
                 } }
                 @if let Some(form) = way_out { (form.button(self.visit)) }
             }
@@ -59,7 +84,7 @@ impl Actions<'_> {
     fn is_decided_by_row(&self) -> bool {
         let action = self.story.recommended.as_ref().and_then(|one| one.action.as_ref());
         let has_invalid = self.job.keyed_rows.as_ref().is_some_and(|rows| rows.owed.counts.contains_key(&WhyOwed::Bad));
-        let is_about_rows = has_refused_rows_to_review(self.story)
+        let is_about_rows = has_refused_rows_to_review(&self.offer())
             || (has_invalid && matches!(action, Some(Action::ListOwedRows { .. })));
         is_about_rows && super::problem_rows::is_shown(self.visit, self.job)
     }
@@ -68,10 +93,6 @@ impl Actions<'_> {
     fn way_out(&self) -> Option<&Action> {
         let recommended = self.story.recommended.as_ref().and_then(|one| one.action.as_ref());
         self.story.way_out.as_ref().filter(|_| !recommended.is_some_and(gives_up))
-    }
-
-    fn meaning(&self, action: &Action) -> Option<String> {
-        self.story.next.iter().find(|step| step.action.as_ref() == Some(action)).map(means)
     }
 
     /// The buttons for a delivered file that the partner cannot find.
@@ -100,13 +121,6 @@ impl Actions<'_> {
             }
     }
 
-    /// True if a replacement would send the kept file, and could build a new one instead.
-    fn can_build_anew(&self) -> bool {
-        let sends_kept_file =
-            self.story.next.iter().any(|step| step.consequences.contains(&Consequence::SendsKeptFile));
-        sends_kept_file && self.job.set.is_none() && self.job.resends.is_none() && self.job.piece_of.is_none()
-    }
-
     /// Every possible step that has no button elsewhere on the page.
     pub fn others(&self) -> Markup {
         // The recommended retry has no dialog, so it is listed too if its dialog has a choice.
@@ -114,14 +128,14 @@ impl Actions<'_> {
             .story
             .recommended
             .as_ref()
-            .filter(|recommended| !(recommended.is_first_sending && self.can_build_anew()));
+            .filter(|recommended| !(recommended.is_first_sending && self.offer().can_build_anew()));
         let recommended = recommended.and_then(|recommended| recommended.action.as_ref());
         let by_row = self.is_decided_by_row();
         let recommended = recommended.filter(|_| !by_row);
         let is_elsewhere = |action: &Action| {
             Some(action) == recommended
                 || (gives_up(action) && self.story.way_out.is_some())
-                || (matches!(action, Action::Reconcile { .. }) && settlement(self.visit, self.story).is_some())
+                || (matches!(action, Action::Reconcile { .. }) && settlement(&self.offer()).is_some())
         };
         html! {
             ul.rows {
@@ -131,7 +145,7 @@ impl Actions<'_> {
                         @if let Some(action) = &step.action { (self.button(action, &means(step))) }
                     }
                 }
-                @if let Some(form) = self.way_out().filter(|_| by_row).and_then(|action| form(self, action, false)) {
+                @if let Some(form) = self.way_out().filter(|_| by_row).and_then(|action| form(&self.offer(), action, false)) {
                     li { div { "Give up all rows that need a decision." } (form.button(self.visit)) }
                 }
             }
@@ -140,7 +154,7 @@ impl Actions<'_> {
 
     fn button(&self, action: &Action, means: &str) -> Markup {
         let is_held = self.story.next.iter().any(|step| step.action == Some(Action::AcceptLoss));
-        match (action, form(self, action, is_held)) {
+        match (action, form(&self.offer(), action, is_held)) {
             // A look changes nothing at the partner, and the page shows what it finds.
             (Action::Look(_), Some(form)) if !is_held => self.at_once("look", &form),
             (_, Some(form)) => form.means(means).button(self.visit),
@@ -158,52 +172,47 @@ impl Actions<'_> {
 }
 
 /// If some of them were refused as duplicates, no action on all of them is recommended.
-fn has_refused_rows_to_review(story: &Story) -> bool {
+fn has_refused_rows_to_review(offer: &Offer<'_>) -> bool {
     let retries_rows = |action: &Action| matches!(action, Action::ReleaseRefusedRows { .. });
-    story.recommended.as_ref().is_some_and(|recommended| match &recommended.action {
+    offer.recommended.is_some_and(|recommended| match &recommended.action {
         Some(action) => retries_rows(action),
-        None => story.next.iter().filter_map(|step| step.action.as_ref()).any(retries_rows),
+        None => offer.next.iter().filter_map(|step| step.action.as_ref()).any(retries_rows),
     })
 }
 
 /// The one button of a job's row in the inbox. `None` if the person has to see the job's page first.
-pub(super) async fn in_a_row(visit: &Visit<'_>, job: Uuid, story: &Story, title: &str) -> Result<Option<Markup>> {
-    let recommended = story.recommended.as_ref().and_then(|one| Some((&one.advice, one.action.as_ref()?)));
+pub(super) fn in_a_row(visit: &Visit<'_>, advice: &JobAdvice, title: &str) -> Option<Markup> {
+    let JobAdvice { job, recommended, next, .. } = advice;
+    let offer = Offer { visit, job, recommended: recommended.as_ref(), next, destinations: &[] };
+    let recommended = offer.recommended.and_then(|one| Some((&one.advice, one.action.as_ref()?)));
     // Nobody should approve a file, or pay a refused row again, without having seen it.
-    if matches!(recommended, Some((_, Action::Approve { .. }))) || has_refused_rows_to_review(story) {
-        return Ok(Some(html! { a.button href=(visit.job_link(job)) { "Review" } }));
+    if matches!(recommended, Some((_, Action::Approve { .. }))) || has_refused_rows_to_review(&offer) {
+        return Some(html! { a.button href=(visit.job_link(job.job)) { "Review" } });
     }
-    let Some((advice, action)) = recommended else { return Ok(None) };
-    let form = match (action, first_sending(story).or_else(|| settlement(visit, story))) {
-        (Action::Look(_), _) => None,
+    let (advice, action) = recommended?;
+    let form = match (action, first_sending(&offer).or_else(|| settlement(&offer))) {
+        (Action::Look(_), _) => return None,
         // The row has no room for the advice, so the dialog has it.
-        (_, Some(form)) => Some(form.means(advice)),
-        // Only these forms need the job's details, which take nearly as long to read as its explanation.
-        (_, None) => {
-            let job = visit.ask(ShowJob { job: job.to_string() }).await?.job;
-            let actions = Actions { visit, job: &job, story, destinations: &[] };
-            form(&actions, action, false)
-                .map(|form| form.means(&actions.meaning(action).unwrap_or_else(|| advice.clone())))
-        }
+        (_, Some(form)) => form.means(advice),
+        (_, None) => form(&offer, action, false)?.means(&offer.meaning(action).unwrap_or_else(|| advice.clone())),
     };
-    let form =
-        form.map(|form| if matches!(action, Action::ReleaseRows { .. }) { form.titled("Retry rows") } else { form });
-    Ok(form.filter(|form| form.is_allowed(visit)).map(|form| form.about(title).button(visit)))
+    let form = if matches!(action, Action::ReleaseRows { .. }) { form.titled("Retry rows") } else { form };
+    form.is_allowed(visit).then(|| form.about(title).button(visit))
 }
 
 /// The retry of a file of which nothing has reached the partner, if that is recommended.
-fn first_sending(story: &Story) -> Option<Form> {
-    let recommended = story.recommended.as_ref().filter(|one| one.is_first_sending)?;
+fn first_sending(offer: &Offer<'_>) -> Option<Form> {
+    let recommended = offer.recommended.filter(|one| one.is_first_sending)?;
     let Some(Action::Replace { job, .. }) = &recommended.action else { return None };
     let known = json!({ "job": job.id, "reason": FIRST_SENDING, "only_if_unsent": true });
     Some(Form::new::<Retry>(RETRY, known))
 }
 
 /// One form for both outcomes, if settling is recommended. Neither is chosen at first.
-fn settlement(visit: &Visit<'_>, story: &Story) -> Option<Form> {
-    let recommended = story.recommended.as_ref()?;
+fn settlement(offer: &Offer<'_>) -> Option<Form> {
+    let (visit, recommended) = (offer.visit, offer.recommended?);
     let Some(Action::Reconcile { job, attempt, .. }) = &recommended.action else { return None };
-    let outcomes = story.next.iter().filter_map(|step| match &step.action {
+    let outcomes = offer.next.iter().filter_map(|step| match &step.action {
         Some(Action::Reconcile { job: its, outcome, .. }) if its == job => Some((*outcome, means(step))),
         _ => None,
     });
@@ -255,7 +264,7 @@ pub(super) fn scope_lines(job: &JobSummary) -> impl Iterator<Item = String> {
 }
 
 /// The form for an action. `None` if the action is done on another page.
-fn form(page: &Actions<'_>, action: &Action, is_held: bool) -> Option<Form> {
+fn form(page: &Offer<'_>, action: &Action, is_held: bool) -> Option<Form> {
     let (shown, all) = (page.job, page.destinations);
     let parameters = html! { label { "Parameters" textarea name="scope" rows="3" { (scope_lines(shown).collect::<Vec<_>>().join("\n")) } small { "name=value, one per line." } } };
     let cannot_upload = optional(

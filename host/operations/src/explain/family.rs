@@ -2,22 +2,22 @@
 //!
 //! The partner knows only the delivery, so an explanation must consider all of them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 
+use futures::future::try_join_all;
 use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_rules::policy::Conditions;
-use waybill_rules::refusal::UnapprovedFile;
 use waybill_rules::rows::KeyedQuery;
 use waybill_rules::status::state::{DeliveryFacts, JobFacts, OtherFiles};
 use waybill_store::adopted_files::BlockingFile;
 use waybill_store::answers::summaries::Standing;
 use waybill_store::owed::facts::StoredFacts;
 use waybill_store::{
-    self as store, AttemptEvent, AutomaticRetryOutlook, DeliveryOutlook, JobFilter, LARGEST_PAGE, NewerDelivery, Pool,
-    StoreError,
+    self as store, AttemptEvent, AutomaticRetryOutlook, DeliveryOutlook, NewerDelivery, Pool, StoreError,
 };
 
 use super::partner_side::{PartnerAnswer, SeenFile, SeenKind};
@@ -36,14 +36,18 @@ pub struct Family {
     outlook: Option<DeliveryOutlook>,
     /// The files under a reused name on which these jobs failed, newest first.
     blocking_files: Vec<BlockingFile>,
-    standings: Standings,
+    standings: Arc<Standings>,
     /// Every state of the delivery follows from these.
     facts: DeliveryFacts,
     /// The original is canceled, and may be replaced because its file was not approved.
     can_be_rebuilt: bool,
     /// The key of a later delivery with the same parameters, which may have made up for this one.
     later_delivery: Option<String>,
+    /// When the history of the job that was asked about was purged.
+    pub(super) purged_at: Option<store::Timestamp>,
 }
+
+type ConditionsByJob = HashMap<Uuid, Conditions>;
 
 /// What the other jobs of a delivery key add to the explanation of one job.
 #[derive(Debug, Clone, Copy)]
@@ -73,48 +77,83 @@ pub(super) enum Beside {
 }
 
 impl Family {
-    /// Reads all jobs with this job's key. One page is enough: each replacement but the last has ended without a delivery.
+    /// Reads all jobs with this job's key.
     pub async fn read(pool: &Pool, job: &Job) -> Result<Self, StoreError> {
-        let filter = JobFilter { delivery_key: Some(job.delivery_key.clone()), ..JobFilter::default() };
-        let search = filter.into();
+        Ok(Box::pin(Self::read_all(pool, std::slice::from_ref(job))).await?.0.pop().unwrap_or_default())
+    }
+
+    /// Reads the family of each of these jobs, in their order. Also returns the conditions that it had to read, by job.
+    pub(super) async fn read_all(pool: &Pool, asked: &[Job]) -> Result<(Vec<Self>, ConditionsByJob), StoreError> {
+        let ids: Vec<_> = asked.iter().map(|job| job.id).collect();
+        let found = store::jobs_of_deliveries(pool, &ids).await?;
+        let mut families = try_join_all(asked.iter().map(|job| Self::with_outlook(pool, job, &found))).await?;
+        let ids_of = |wanted: fn(&Job) -> bool| -> Vec<_> {
+            let all = families.iter().flat_map(|family| &family.jobs);
+            all.filter(|job| wanted(job)).map(|job| job.id).collect::<BTreeSet<_>>().into_iter().collect()
+        };
+        let events = store::events_of_jobs(pool, &ids_of(|_| true)).await?;
+        let standings = Arc::new(Standings::read(pool, &ids_of(is_authorized)).await?);
+        try_join_all(families.iter_mut().zip(asked).map(|(family, job)| family.add_files_at_partner(pool, job)))
+            .await?;
+        // These are read after the jobs, so that a file which was sent just before the last job ended is not missed.
+        let ended = families.iter().zip(&ids).filter(|(family, _)| family.depends_on_other_files());
+        let conditions = store::conditions_of_jobs(pool, &ended.map(|(_, id)| *id).collect::<Vec<_>>()).await?;
+        let stored = store::owed::facts::read(pool, &ids).await?;
+        for (family, id) in families.iter_mut().zip(&ids) {
+            let own = family.jobs.iter().filter_map(|job| Some((job.id, events.get(&job.id)?.clone())));
+            (family.events, family.standings) = (own.collect(), Arc::clone(&standings));
+            if let Some(stored) = stored.iter().find(|facts| facts.job == *id) {
+                family.add_facts(stored, conditions.get(id));
+            }
+        }
+        Ok((families, conditions))
+    }
+
+    /// Takes the jobs of this job's key from those that were `found`, and reads their outlook if one has failed.
+    async fn with_outlook(pool: &Pool, job: &Job, found: &[Job]) -> Result<Self, StoreError> {
+        let has_key = |other: &&Job| other.tenant == job.tenant && other.delivery_key == job.delivery_key;
+        let mut jobs: Vec<_> = found.iter().filter(has_key).cloned().collect();
         // Repeat both reads until they agree on the latest job. Otherwise a replacement that was created between them
         // would be in neither. They disagree only if that job has just changed its state, which happens a bounded
         // number of times.
-        let (jobs, outlook) = loop {
-            let jobs = store::list_jobs(pool, job.tenant, &search, None, LARGEST_PAGE).await?.jobs;
-            if jobs.iter().all(|job| job.status != Status::Failed) {
-                break (jobs, None);
-            }
+        while jobs.iter().any(|job| job.status == Status::Failed) {
             let outlook = store::delivery_outlook(pool, job.id).await?;
             if jobs.iter().any(|job| job.id == outlook.latest && job.status == outlook.latest_status) {
-                break (jobs, Some(outlook));
+                return Ok(Self { jobs, outlook: Some(outlook), ..Self::default() });
             }
-        };
-        let mut events = HashMap::new();
-        for job in &jobs {
-            events.insert(job.id, store::events_of(pool, job.id).await?);
+            jobs = store::jobs_of_deliveries(pool, &[job.id]).await?;
         }
-        let arrivals = store::possible_arrivals(pool, job.id).await?.iter().map(|arrival| arrival.job).collect();
-        let blocking_files = store::adopted_files::blocking_files(pool, job.id).await?;
-        let sent: Vec<_> = jobs.iter().filter(|job| job.delivery_authorized_at.is_some()).map(|job| job.id).collect();
-        let standings = Standings::read(pool, &sent).await?;
-        // These are read after the jobs, so that a file which was sent just before the last job ended is not missed.
-        let has_ended = jobs.iter().all(|job| job.status.is_terminal() && job.status != Status::Completed);
-        let (mut other_files, mut unapproved) = (OtherFiles::default(), UnapprovedFile::default());
-        if has_ended || jobs.iter().any(|job| job.status == Status::Canceled) {
-            let conditions = store::job_conditions(pool, job.id).await?;
-            unapproved = conditions.unapproved_file.unwrap_or_default();
-            let has_separate_retry = unapproved.separate_retry.is_some();
-            other_files = OtherFiles { set: conditions.set, pieces: conditions.pieces, has_separate_retry };
+        Ok(Self { jobs, ..Self::default() })
+    }
+
+    /// Reads which of our files may be at the partner, and which other files were in their way.
+    async fn add_files_at_partner(&mut self, pool: &Pool, job: &Job) -> Result<(), StoreError> {
+        if self.jobs.iter().any(is_authorized) {
+            self.arrivals = store::possible_arrivals(pool, job.id).await?.iter().map(|arrival| arrival.job).collect();
         }
-        let can_be_rebuilt = unapproved.original_can_be_rebuilt;
-        let stored = store::owed::facts::read(pool, job.id).await?;
-        let facts = DeliveryFacts { jobs: Vec::new(), other_files, file: *stored.file };
-        let later_delivery = stored.later_delivery.clone();
-        let mut family =
-            Self { jobs, events, arrivals, outlook, blocking_files, standings, facts, can_be_rebuilt, later_delivery };
-        family.facts.jobs = family.jobs.iter().map(|job| family.facts_of(job, &stored)).collect();
-        Ok(family)
+        if self.jobs.iter().any(|job| job.failure_reason == Some(FailureReason::FinalNameOccupied)) {
+            self.blocking_files = store::adopted_files::blocking_files(pool, job.id).await?;
+        }
+        Ok(())
+    }
+
+    /// True if the delivery's state also depends on its set, its pieces or a file that was not approved.
+    fn depends_on_other_files(&self) -> bool {
+        self.jobs.iter().all(|job| job.status.is_terminal() && job.status != Status::Completed)
+            || self.jobs.iter().any(|job| job.status == Status::Canceled)
+    }
+
+    fn add_facts(&mut self, stored: &StoredFacts, conditions: Option<&Conditions>) {
+        let unapproved = conditions.and_then(|conditions| conditions.unapproved_file.as_ref());
+        let other_files = conditions.map(|conditions| OtherFiles {
+            set: conditions.set.clone(),
+            pieces: conditions.pieces.clone(),
+            has_separate_retry: unapproved.is_some_and(|file| file.separate_retry.is_some()),
+        });
+        self.can_be_rebuilt = unapproved.is_some_and(|file| file.original_can_be_rebuilt);
+        (self.later_delivery, self.purged_at) = (stored.later_delivery.clone(), stored.purged_at);
+        let jobs = self.jobs.iter().map(|job| self.facts_of(job, stored)).collect();
+        self.facts = DeliveryFacts { jobs, other_files: other_files.unwrap_or_default(), file: *stored.file };
     }
 
     fn facts_of(&self, job: &Job, stored: &StoredFacts) -> JobFacts {
@@ -259,8 +298,13 @@ impl Family {
     }
 
     /// The risk that a person has to consider before replacing this job. `None` if nothing of its key can have reached
-    /// the partner, and nothing speaks against sending it now.
-    pub async fn risk_of_replacing(&self, pool: &Pool, job: &Job) -> Result<Option<&'static str>, StoreError> {
+    /// the partner, and nothing speaks against sending it now. `own` are the job's conditions, if they were read already.
+    pub async fn risk_of_replacing(
+        &self,
+        pool: &Pool,
+        job: &Job,
+        own: Option<&Conditions>,
+    ) -> Result<Option<&'static str>, StoreError> {
         Ok(if self.newer().is_some() || self.adopted_file().is_some_and(|file| file.overtaken) {
             Some("A retry would overwrite a newer file with older data.")
         } else if self.adopted_file().is_some() {
@@ -275,7 +319,10 @@ impl Family {
             Some("Someone canceled this delivery.")
         } else {
             // A person's replacement is not bound by `not_after`, so only the original's conditions have that time.
-            let conditions = store::job_conditions(pool, self.original(job).id).await?;
+            let conditions = match own.filter(|_| job.replaces.is_none()) {
+                Some(own) => own,
+                None => &store::job_conditions(pool, self.original(job).id).await?,
+            };
             if conditions.resends.is_some() {
                 Some("This is a resend, so the partner got the file before.")
             } else {
@@ -319,6 +366,10 @@ impl Family {
     pub fn concluded(&self, job: Uuid) -> Option<OffsetDateTime> {
         self.events(job).iter().rev().find(|event| concludes(event.kind)).map(|event| event.recorded_at)
     }
+}
+
+const fn is_authorized(job: &Job) -> bool {
+    job.delivery_authorized_at.is_some()
 }
 
 /// True of the events that record how a job ended, or correct that.

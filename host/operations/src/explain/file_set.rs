@@ -9,7 +9,6 @@ use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::policy::Conditions;
 
 use super::{Record, Story};
-use crate::action::Action;
 use crate::words::quoted;
 
 /// The most characters of a name or a key.
@@ -53,7 +52,6 @@ pub(super) fn story(record: &Record) -> Story {
         if awaited.job.status == Status::Failed {
             story.status = format!("{} {}", story.status, story.notes.join(" "));
         }
-        story.next.splice(0..0, member.next.into_iter().filter(|step| !matches!(step.action, Some(Action::Cancel(_)))));
     }
     story
 }

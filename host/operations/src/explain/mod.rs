@@ -16,6 +16,7 @@
 //!
 //! The facts behind them:
 //!
+//! - `reading`: reads the records of one job or of many
 //! - `family`, `delivery`: the other jobs of the delivery key, and the state of the key as a whole
 //! - `queue_reason`: why a queued job waits
 //! - `partner_side`, `trigger`: the partner's answer and files, and the trigger files that the partner waits for
@@ -59,6 +60,7 @@ pub(crate) mod pieces;
 mod plain_text;
 pub(crate) mod purged;
 mod queue_reason;
+mod reading;
 mod receipt;
 mod requests;
 pub(crate) mod rows;
@@ -74,6 +76,7 @@ mod verb_facts;
 use std::time::Duration;
 
 pub use advice::Recommendation;
+pub use advice::listed::{JobAdvice, advise};
 pub use cause::{cause, cause_without_values};
 pub(crate) use conditions::awaits_approval;
 pub(crate) use delivery::older_over_newer;
@@ -82,6 +85,7 @@ pub(crate) use evidence::needs_cleanup;
 pub(crate) use family::Family;
 pub(crate) use next::in_the_way;
 pub use partner_side::{AnswerKind, Awaited, PartnerAnswer, PartnerSide, SeenKind};
+pub(crate) use reading::zone;
 pub use receipt::DeliveryReceipt;
 pub use rows::{arrived_twice, owed_by_delivery, row_counts};
 use schemars::JsonSchema;
@@ -91,26 +95,23 @@ pub use step::{Condition, Consequence, OfferedStep, Step};
 use time::OffsetDateTime;
 pub use timeline::Line;
 pub use verb_facts::Reach;
-use waybill_rules::ids::{DestinationId, JobId, TenantId};
+use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::{Conditions, WaitReason};
 use waybill_rules::zone::Zone;
 use waybill_store::answers::summaries::Standing;
-use waybill_store::owed::problems::{self, ProblemOfDelivery};
+use waybill_store::owed::problems::ProblemOfDelivery;
 use waybill_store::rows::of_job::RowsOfJob;
-use waybill_store::{
-    self as store, AttemptEvent, DestinationState, LaterLooks, Pool, RecordedCancellation, RecordedEdit, StoreError,
-};
+use waybill_store::{self as store, AttemptEvent, DestinationState, LaterLooks, Pool, StoreError};
 
 pub use self::later_looks::LooksInWords;
 use self::queue_reason::{QueueReason, Returned};
 use self::sending::Sending;
 use self::trigger::Unconfirmed;
 use crate::action::Action;
-use crate::destinations::disabled_by;
-use crate::waiting::{JobWaits, Wait, waits_of};
-use crate::{standing, tenants};
+use crate::standing;
+use crate::waiting::{JobWaits, Wait};
 
 /// The explanation of a job.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -177,8 +178,6 @@ pub struct Record {
     pub held: bool,
     may_have_been_replaced: bool,
     purged_at: Option<store::Timestamp>,
-    cancellations: Vec<RecordedCancellation>,
-    edits: Vec<RecordedEdit>,
     destination: Option<DestinationState>,
     /// The destination's time zone, or UTC.
     zone: Zone,
@@ -203,54 +202,6 @@ pub struct Record {
 }
 
 impl Record {
-    /// The job is read before its events. An outcome and its event are one commit, so the events are never behind the state.
-    pub(crate) async fn read(pool: &Pool, job: Job) -> Result<Self, StoreError> {
-        let mut record = Box::pin(Self::read_alone(pool, job)).await?;
-        if let Some(id) = file_set::member_in_the_way(&record.job, &record.conditions)
-            .or(file_set::queued_member(&record.job, &record.conditions))
-            && let Some(member) = store::find_job(pool, id).await?
-        {
-            record.member_in_the_way = Some(Box::new(Box::pin(Self::read_alone(pool, member)).await?));
-        }
-        Ok(record)
-    }
-
-    async fn read_alone(pool: &Pool, job: Job) -> Result<Self, StoreError> {
-        let conditions = store::job_conditions(pool, job.id).await?;
-        let family = Family::read(pool, &job).await?;
-        let destination = store::destination_state(pool, job.destination).await?;
-        let disabled_by = match &destination {
-            Some(state) if !state.enabled => disabled_by(pool, state.id).await?,
-            Some(_) | None => None,
-        };
-        let held = held::is_held(pool, &job).await?;
-        let changed_query = changed_query::ChangedQuery::read(pool, &job).await?;
-        let waits = waits_of(pool, &job).await?;
-        Ok(Self {
-            held,
-            ruled: queue_reason::ruled(&waits, destination.as_ref().map_or("", |state| &state.name)),
-            may_have_been_replaced: held::may_have_been_replaced(pool, &job).await?,
-            problem: problem_of(pool, &job, &conditions).await?,
-            rows: rows::read(pool, &job, &conditions).await?,
-            unrefused_copy: copies::unrefused_copy(pool, &job, &conditions).await?,
-            conditions,
-            member_in_the_way: None,
-            purged_at: store::retention::purged_at(pool, job.id).await?,
-            partner: read_partner_side(pool, &job, &family).await?,
-            cancellations: store::cancellations_of(pool, TenantId(job.tenant), JobId(job.id)).await?,
-            edits: store::edits_of(pool, TenantId(job.tenant), JobId(job.id)).await?,
-            destination,
-            zone: zone(pool, job.tenant, job.destination).await?,
-            tenant_option: tenants::name_in_commands(pool, job.tenant).await?,
-            disabled_by,
-            waits,
-            changed_query,
-            risk_of_replacing: family.risk_of_replacing(pool, &job).await?,
-            family,
-            job,
-        })
-    }
-
     /// True if all jobs of its key have ended without a delivery, but a restore may have hidden a replacement.
     pub fn key_in_doubt(&self) -> bool {
         self.may_have_been_replaced && self.purged_at.is_none() && self.recorded_state().is_undelivered_so_far()
@@ -270,9 +221,12 @@ impl Record {
         self.partner.standing.as_ref()
     }
 
-    /// Everything that happened, in order.
-    pub fn timeline(&self) -> Vec<Line> {
-        timeline::lines(&self.job, self.family.events(self.job.id), &self.cancellations, &self.edits)
+    /// Reads the requests to cancel or edit the job, and lists them in order with its events.
+    pub async fn timeline(&self, pool: &Pool) -> Result<Vec<Line>, StoreError> {
+        let (tenant, id) = (TenantId(self.job.tenant), JobId(self.job.id));
+        let (cancellations, edits) =
+            (store::cancellations_of(pool, tenant, id).await?, store::edits_of(pool, tenant, id).await?);
+        Ok(timeline::lines(&self.job, self.family.events(self.job.id), &cancellations, &edits))
     }
 
     /// What has become of the job's delivery key as a whole.
@@ -292,7 +246,7 @@ impl Record {
         other.unwrap_or(&self.job)
     }
 
-    fn destination_name(&self) -> &str {
+    pub(crate) fn destination_name(&self) -> &str {
         self.destination
             .as_ref()
             .filter(|state| state.tenant == self.job.tenant)
@@ -394,21 +348,6 @@ impl Record {
 /// When a Completed job delivered its file, as its receipt says.
 pub(crate) fn delivered_at(job: &Job, events: &[AttemptEvent]) -> Option<OffsetDateTime> {
     (job.status == Status::Completed).then(|| Sending::of(job, events)).flatten().map(|sending| sending.at)
-}
-
-async fn problem_of(pool: &Pool, job: &Job, conditions: &Conditions) -> Result<Option<ProblemOfDelivery>, StoreError> {
-    // A member's problem is recorded under the delivery key of its set.
-    let key =
-        conditions.set.as_ref().and_then(|set| set.files.last()).map_or(&job.delivery_key, |own| &own.delivery_key);
-    let problem = problems::of_delivery(pool, job.tenant, key).await?;
-    Ok(problem.filter(|problem| problem.job == Some(job.id)))
-}
-
-/// The destination's time zone, or UTC.
-pub(crate) async fn zone(pool: &Pool, tenant: uuid::Uuid, destination: uuid::Uuid) -> Result<Zone, StoreError> {
-    let terms = store::registered_terms(pool, TenantId(tenant), DestinationId(destination)).await?;
-    let zone = terms.and_then(|terms| Zone::deserialize(terms.rules.get("time_zone")?).ok());
-    Ok(zone.unwrap_or_default())
 }
 
 /// What is recorded of the partner's side of a job.

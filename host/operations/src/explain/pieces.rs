@@ -10,7 +10,7 @@ use waybill_rules::policy::Conditions;
 use waybill_store::owed::problems::FileState;
 use waybill_store::rows::of_job::FateOfRows;
 
-use super::step::Step;
+use super::step::{OfferedStep, Step};
 use super::{Record, Story, cause, rows};
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
@@ -86,16 +86,10 @@ impl Record {
     }
 }
 
-/// Removes from the explanation of a run or a piece whatever applies only to other jobs.
+/// Replaces the explanation of a single file with that of a run, if the job is one.
 pub(super) fn tell_run(record: &Record, mut story: Story) -> Story {
-    if record.keeps_rows_of_piece() {
-        // A new job would leave out the rows that this piece keeps.
-        story.next.retain(|step| {
-            !step.means.contains(cause::GIVE_ANOTHER_NAME) && !matches!(step.action, Some(Action::Create { .. }))
-        });
-    }
     let Some(pieces) = &record.conditions.pieces else { return story };
-    let (job, key) = (&record.job, quoted(&record.job.delivery_key, NAME));
+    let key = quoted(&record.job.delivery_key, NAME);
     story.headline =
         format!("The delivery “{key}” goes to {} in pieces: {}.", record.destination_name(), pieces.in_short());
     story.status = record.status();
@@ -109,22 +103,35 @@ pub(super) fn tell_run(record: &Record, mut story: Story) -> Story {
         piece_key(&key, 1),
         piece_key(&key, pieces.last_number)
     ));
-    if record.held {
-        story.next.retain(|step| matches!(step.action, Some(Action::AcceptLoss)));
-        return story;
+    if !record.held {
+        story.to_the_partner = format!("\"{}\"", pieces.progress());
     }
-    story.to_the_partner = format!("\"{}\"", pieces.progress());
+    story
+}
+
+/// Removes from the steps of a run or a piece whatever applies only to other jobs, and adds those of a run.
+pub(super) fn adjust_steps(record: &Record, steps: &mut Vec<OfferedStep>) {
+    if record.keeps_rows_of_piece() {
+        // A new job would leave out the rows that this piece keeps.
+        steps.retain(|step| {
+            !step.means.contains(cause::GIVE_ANOTHER_NAME) && !matches!(step.action, Some(Action::Create { .. }))
+        });
+    }
+    let (job, Some(pieces)) = (&record.job, &record.conditions.pieces) else { return };
+    if record.held {
+        steps.retain(|step| matches!(step.action, Some(Action::AcceptLoss)));
+        return;
+    }
     if job.status != Status::Failed {
-        story.next.retain(|step| {
+        steps.retain(|step| {
             matches!(step.action, Some(Action::EnableDestination { .. } | Action::ResumeDestination { .. }))
         });
     }
     if !job.status.is_terminal() {
         let cancel = "Cancel the pieces that have not been sent. Their rows go into the next run.";
-        story.next.push(Step::new(Action::Cancel(job.into()), cancel).into());
+        steps.push(Step::new(Action::Cancel(job.into()), cancel).into());
     }
-    story.next.splice(0..0, step_to_first_problem(job, pieces).map(Into::into));
-    story
+    steps.splice(0..0, step_to_first_problem(job, pieces).map(Into::into));
 }
 
 pub(super) fn step_to_first_problem(run: &Job, pieces: &Pieces) -> Option<Step> {

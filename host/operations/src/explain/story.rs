@@ -2,12 +2,12 @@
 
 use waybill_store::Pool;
 
-use super::step::Step;
+use super::step::{OfferedStep, Step};
 use super::{
     DeliveryReceipt, LooksInWords, Record, Story, advice, brief, conditions, family, file_set, held, next,
     partly_accepted, pieces, purged, rows, status_text,
 };
-use crate::action::JobRef;
+use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::jobs;
 use crate::words::state;
@@ -15,14 +15,14 @@ use crate::words::state;
 impl Story {
     pub async fn read(pool: &Pool, job: JobRef) -> Result<Self, OperationError> {
         let record = jobs::record(pool, job).await?;
-        let advice::Choice { recommended, way_out, dismissal, is_retry_blocked } =
-            advice::choose(pool, &record).await?;
-        let mut story = Self { recommended, dismissal, way_out, ..Self::without_advice(&record) };
-        story.next.retain(|step| !(is_retry_blocked && step.action.as_ref().is_some_and(advice::is_retry)));
+        let advice::Choice { recommended, way_out, dismissal, next } = advice::choose(pool, &record).await?;
+        let timeline = record.timeline(pool).await?;
+        let mut story = Self { recommended, dismissal, way_out, next, timeline, ..Self::without_advice(&record) };
         story.add_requests(pool, &record).await?;
         Ok(story)
     }
 
+    /// It has no steps and no timeline either.
     pub(crate) fn without_advice(record: &Record) -> Self {
         let mut story = file_set::story(record);
         story.status = rows::notes(record, true).iter().fold(story.status, |text, note| text + " " + note);
@@ -56,19 +56,28 @@ impl Story {
             way_out: None,
             receipt,
             state: state(job.status, job.failure_reason),
-            timeline: record.timeline(),
+            timeline: Vec::new(),
             answer: record.partner.answer.clone(),
             standing: record.partner.standing.clone(),
             status: record.status(),
             delivery,
             later_looks: record.partner.later_looks.filter(|_| record.purged_at.is_none()).map(LooksInWords::of),
             to_the_partner,
-            next: record.steps().into_iter().map(Into::into).collect(),
+            next: Vec::new(),
         }
     }
 }
 
 impl Record {
+    /// Every step that the state of the job allows, with those for the other files of its set or run.
+    pub(super) fn offered_steps(&self) -> Vec<OfferedStep> {
+        let of_member = file_set::awaited_member(self).into_iter().flat_map(Self::steps);
+        let of_member = of_member.filter(|step| !matches!(step.action, Some(Action::Cancel(_))));
+        let mut steps = of_member.chain(self.steps()).map(Into::into).collect();
+        pieces::adjust_steps(self, &mut steps);
+        steps
+    }
+
     /// Every step that the state of the job's own file allows, the likeliest first.
     pub(super) fn steps(&self) -> Vec<Step> {
         let (job, delivery) = (&self.job, self.delivery());

@@ -7,6 +7,7 @@ use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::pieces::Pieces;
+use waybill_rules::policy::Conditions;
 use waybill_rules::status::list_facts::ListFacts;
 use waybill_store::answers::summaries::Standing;
 use waybill_store::owed::problems::FileState;
@@ -42,43 +43,18 @@ pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError
     let awaited = partner.awaited.map(explain::Awaited::sentence);
     let alert = held(pool, &job).await?.or(partner.alert.as_ref().map(Alert::sentence));
     let conditions = store::job_conditions(pool, job.id).await?;
-    let kept_files = KeptFileSummary::all_of(&job, &conditions);
-    let keyed_rows = explain::rows::read(pool, &job, &conditions).await?;
+    let keyed_rows = explain::rows::read(pool, &[(job.id, &conditions)]).await?.remove(&job.id);
     let is_to_approve = explain::awaits_approval(&job, &conditions) && conditions.file_to_approve().is_some();
     let comparison = if is_to_approve { Some(Comparison::read(pool, &job).await?) } else { None };
-    let waybill_rules::policy::Conditions {
-        rows,
-        serial,
-        deadline,
-        not_after,
-        kept,
-        resends,
-        resent_by,
-        set,
-        upload,
-        ..
-    } = conditions;
     Ok(JobSummary {
-        kept_files,
         comparison,
-        reference: conditions.reference,
-        piece_of: conditions.piece_of,
-        reply_fields: conditions.reply_fields,
         keyed_rows,
-        uploaded_as: upload.and_then(|upload| upload.name),
-        rows,
-        serial: serial.or(kept.and_then(|kept| kept.serial)),
         differs_from_earlier: explain::kept_file::differs(&job, &family),
-        resends: resends.map(|first| first.job),
-        resent_by: resent_by.iter().map(|resend| resend.job).collect(),
-        set: set.map(|set| SetSummary { job: set.job, files: set.files.len(), delivered: set.delivered() }),
-        deadline: deadline.map(Timestamp),
-        not_after: not_after.map(Timestamp),
         answer: partner.answer,
         standing: partner.standing,
         awaited,
         alert,
-        ..summary
+        ..summary.with_conditions(&job, &conditions)
     })
 }
 
@@ -130,10 +106,9 @@ pub async fn list(pool: &Pool, tenants: &[Uuid], query: JobQuery) -> Result<JobL
 
 /// The tenant's jobs with these ids, in their order, as a list shows them.
 pub async fn list_by_id(pool: &Pool, tenant: Uuid, ids: &[Uuid]) -> Result<Vec<JobSummary>, OperationError> {
-    let mut jobs = Vec::new();
-    for id in ids {
-        jobs.extend(store::find_tenant_job(pool, TenantId(tenant), JobId(*id)).await?);
-    }
+    let found = store::jobs_of_deliveries(pool, ids).await?;
+    let own = |id: &Uuid| found.iter().find(|job| job.id == *id && job.tenant == tenant).cloned();
+    let jobs: Vec<_> = ids.iter().filter_map(own).collect();
     summaries(pool, &jobs).await
 }
 
@@ -375,6 +350,36 @@ impl JobSummary {
     /// The name of its file, or how far its pieces have come.
     pub fn file_or_pieces(&self) -> Option<String> {
         self.pieces.as_deref().map(Pieces::in_short).or_else(|| self.file.clone())
+    }
+
+    /// The job with its terms, files and set, from a record that was read for another purpose.
+    pub(crate) fn of_record(record: &explain::Record) -> Self {
+        let (job, conditions) = (&record.job, &record.conditions);
+        Self {
+            destination_name: record.destination_name().to_owned(),
+            awaits_approval: explain::awaits_approval(job, conditions),
+            pieces: conditions.pieces.clone().map(Into::into),
+            ..Self::of(job, record.family.events(job.id)).with_conditions(job, conditions)
+        }
+    }
+
+    fn with_conditions(self, job: &Job, conditions: &Conditions) -> Self {
+        let set = conditions.set.as_ref();
+        Self {
+            kept_files: KeptFileSummary::all_of(job, conditions),
+            reference: conditions.reference.clone(),
+            piece_of: conditions.piece_of,
+            reply_fields: conditions.reply_fields.clone(),
+            uploaded_as: conditions.upload.as_ref().and_then(|upload| upload.name.clone()),
+            rows: conditions.rows,
+            serial: conditions.serial.or(conditions.kept.as_ref().and_then(|kept| kept.serial)),
+            resends: conditions.resends.as_ref().map(|first| first.job),
+            resent_by: conditions.resent_by.iter().map(|resend| resend.job).collect(),
+            set: set.map(|set| SetSummary { job: set.job, files: set.files.len(), delivered: set.delivered() }),
+            deadline: conditions.deadline.map(Timestamp),
+            not_after: conditions.not_after.map(Timestamp),
+            ..self
+        }
     }
 
     /// Adds what is stored outside the job's own table row (`around`), such as its destination's name, its delivery's

@@ -143,7 +143,7 @@ async fn create(
     mut notes: Vec<String>,
 ) -> Result<Replacement, OperationError> {
     if request.only_if_unsent
-        && let Some(risk) = family.risk_of_replacing(pool, job).await?
+        && let Some(risk) = family.risk_of_replacing(pool, job, None).await?
     {
         let message = Message::new(format!("{risk} Nothing was created."));
         return Err(OperationError::conflict("NeedsDecision", message.see(Action::Explain(job.into()))));

@@ -1,5 +1,6 @@
 //! Reads all facts that policy needs to decide whether a job may run, in one statement.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use sqlx::types::Json;
@@ -130,15 +131,26 @@ pub async fn policy_facts(
 
 /// Reads the conditions of a job, which must exist.
 pub async fn job_conditions(pool: &Pool, job: Uuid) -> Result<Conditions, StoreError> {
-    let query = sqlx::query_scalar!(
+    let found = conditions_of_jobs(pool, &[job]).await?.remove(&job);
+    found.ok_or_else(|| StoreError::sort("job_conditions", sqlx::Error::RowNotFound))
+}
+
+/// Reads the conditions of each of these jobs.
+pub async fn conditions_of_jobs(pool: &Pool, jobs: &[Uuid]) -> Result<HashMap<Uuid, Conditions>, StoreError> {
+    if jobs.is_empty() {
+        return Ok(HashMap::new());
+    }
+    let query = sqlx::query!(
         r#"-- store::job_conditions
-           SELECT job_conditions(job) || jsonb_build_object('reply_fields', (
-                      SELECT coalesce(jsonb_object_agg(name, value), '{}') FROM reply_fields WHERE job_id = $1), 'open_result', (
-                      SELECT id FROM answers WHERE about_job = $1 AND needs_person LIMIT 1), 'unknown_result', (
-                      SELECT problem FROM unread_results WHERE job_id = $1 LIMIT 1),
-                      'refused_result', reason_of_refused_result($1)) AS "conditions!: Json<Conditions>"
-           FROM export_jobs AS job WHERE id = $1"#,
-        job
+           -- The subquery hides the array's length from the planner, which then keeps one plan for all calls.
+           SELECT asked.id AS "job!", job_conditions(job) || jsonb_build_object('reply_fields', (
+                      SELECT coalesce(jsonb_object_agg(name, value), '{}') FROM reply_fields WHERE job_id = asked.id), 'open_result', (
+                      SELECT id FROM answers WHERE about_job = asked.id AND needs_person LIMIT 1), 'unknown_result', (
+                      SELECT problem FROM unread_results WHERE job_id = asked.id LIMIT 1),
+                      'refused_result', reason_of_refused_result(asked.id)) AS "conditions!: Json<Conditions>"
+           FROM unnest((SELECT $1::uuid[])) AS asked (id),
+                LATERAL (SELECT job FROM export_jobs AS job WHERE id = asked.id OFFSET 0) AS found"#,
+        jobs
     );
-    Ok(run!(pool, "job_conditions", query.fetch_one)?.0)
+    Ok(run!(pool, "job_conditions", query.fetch_all)?.into_iter().map(|row| (row.job, row.conditions.0)).collect())
 }

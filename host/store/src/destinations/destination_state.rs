@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
+use crate::database::statement::run;
 
 const ACT: &str = "destination_state";
 
@@ -119,4 +120,24 @@ pub(crate) fn pause(failures: i32, since: f64, left: f64, probing: Option<Uuid>)
 /// Converts an interval of the database. A negative or overlong interval becomes zero.
 pub(crate) fn seconds(seconds: f64) -> Duration {
     Duration::try_from_secs_f64(seconds.max(0.0)).unwrap_or(Duration::ZERO)
+}
+
+/// The time zone that a destination's rules name.
+#[derive(Debug)]
+pub struct DestinationZone {
+    pub tenant: Uuid,
+    pub destination: Uuid,
+    pub name: String,
+}
+
+/// Reads the time zones of those of these destinations that have one.
+pub async fn time_zones(pool: &Pool, destinations: &[Uuid]) -> Result<Vec<DestinationZone>, StoreError> {
+    let query = sqlx::query_as!(
+        DestinationZone,
+        r#"-- store::time_zones
+           SELECT tenant_id AS tenant, id AS destination, rules ->> 'time_zone' AS "name!" FROM destinations
+           WHERE id = ANY ($1) AND rules ->> 'time_zone' IS NOT NULL"#,
+        destinations
+    );
+    run!(pool, "time_zones", query.fetch_all)
 }

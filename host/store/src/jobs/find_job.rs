@@ -34,6 +34,14 @@ async fn read(pool: &Pool, JobId(job): JobId, tenant: Option<Uuid>) -> Result<Op
         .transpose()
 }
 
+/// These jobs, with the originals and replacements that share their delivery keys, newest first. The caller must check
+/// their tenants.
+pub async fn jobs_of_deliveries(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Job>, StoreError> {
+    const ACT: &str = "jobs_of_deliveries";
+    let query = sqlx::query_file_as!(JobRow, "src/jobs/of_deliveries.sql", jobs);
+    run!(pool, ACT, query.fetch_all)?.into_iter().map(|row| row.into_job(ACT)).collect()
+}
+
 /// A job that a person may mean by what they typed.
 #[derive(Debug)]
 pub struct NamedJob {

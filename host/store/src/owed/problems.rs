@@ -216,18 +216,27 @@ pub struct ProblemOfDelivery {
 }
 
 pub async fn of_delivery(pool: &Pool, tenant: Uuid, key: &str) -> Result<Option<ProblemOfDelivery>, StoreError> {
+    Ok(of_deliveries(pool, &[(tenant, key)]).await?.pop())
+}
+
+/// Like [`of_delivery`], for several pairs of a tenant and a delivery key.
+pub async fn of_deliveries(pool: &Pool, keys: &[(Uuid, &str)]) -> Result<Vec<ProblemOfDelivery>, StoreError> {
+    let (tenants, keys): (Vec<_>, Vec<_>) = keys.iter().map(|(tenant, key)| (*tenant, (*key).to_owned())).unzip();
     let query = sqlx::query_as!(
         ProblemOfDelivery,
         r#"-- store::problem_of_delivery
            SELECT coalesce(open.job_id, latest.job_id) AS job, coalesce(open.state <> 'unknown', false) AS "can_be_dismissed!",
                   dismissed_by AS "dismissed_by?", dismissed_because AS "dismissed_because?",
                   CASE WHEN open.state = 'contradicted' THEN latest_contradiction(open.job_id) END AS contradiction
-           FROM (SELECT * FROM problems WHERE tenant_id = $1 AND delivery_key = $2 AND (closed_at IS NULL OR NOT is_about_rows)
-                 ORDER BY closed_at DESC NULLS FIRST LIMIT 1) AS latest
-           LEFT JOIN open_problems AS open ON open.tenant_id = $1 AND open.delivery_key = $2
+           FROM unnest((SELECT $1::uuid[]), (SELECT $2::text[])) AS asked (tenant, key)
+           CROSS JOIN LATERAL (
+               SELECT * FROM problems WHERE tenant_id = asked.tenant AND delivery_key = asked.key AND (closed_at IS NULL OR NOT is_about_rows)
+               ORDER BY closed_at DESC NULLS FIRST LIMIT 1) AS latest
+           LEFT JOIN LATERAL (SELECT job_id, state, needs_person FROM open_problems
+                              WHERE tenant_id = asked.tenant AND delivery_key = asked.key OFFSET 0) AS open ON true
            WHERE open.needs_person OR closed_as = 'dismissed'"#,
-        tenant,
-        key
+        &tenants,
+        &keys
     );
-    run!(pool, "problem_of_delivery", query.fetch_optional)
+    run!(pool, "problem_of_delivery", query.fetch_all)
 }

@@ -178,12 +178,16 @@ pub(crate) async fn mask_sums(pool: &Pool, job: Uuid, sums: &mut [AmountSum]) ->
     Ok(())
 }
 
-/// True if a build of this job may have left rows owed, or its builder has dropped rows.
-pub async fn has_debts(pool: &Pool, job: Uuid) -> Result<bool, StoreError> {
+/// Those of these jobs whose builds may have left rows owed, or whose builders have dropped rows.
+pub async fn with_debts(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
+    if jobs.is_empty() {
+        return Ok(Vec::new());
+    }
     let query = sqlx::query_scalar!(
         r#"-- store::job_has_debts
-           SELECT EXISTS (SELECT FROM row_batches WHERE job_id = $1 AND has_debts) AS "has!""#,
-        job
+           SELECT asked.id AS "job!" FROM unnest((SELECT $1::uuid[])) AS asked (id)
+           WHERE EXISTS (SELECT FROM row_batches WHERE job_id = asked.id AND has_debts OFFSET 0)"#,
+        jobs
     );
-    run!(pool, "job_has_debts", query.fetch_one)
+    run!(pool, "job_has_debts", query.fetch_all)
 }

@@ -74,6 +74,11 @@ async fn a_limited_token_sees_and_changes_nothing_of_another_destination() -> an
     }
     shop.get("/v1/jobs?search=destination:zenith").is(400, &[]);
     tells_nothing(shop.get(&format!("/v1/last-days?destinations={other}&destinations={own}"))).is(200, &[&own]);
+    let advice = format!("/v1/attention/advice?jobs={rejected}&jobs={job}");
+    tells_nothing(shop.get(&advice)).is(200, &[&job]);
+    let explained = admin.get(&format!("/v1/jobs/{rejected}/explanation")).json;
+    let advised = admin.get(&advice).json;
+    assert_eq!([&advised[1]["recommended"], &advised[1]["next"]], [&explained["recommended"], &explained["next"]]);
     shop.get("/v1/answers").is(400, &["must name one"]);
     shop.get(&format!("/v1/answers?job={job}")).is(400, &["unknown field"]);
 

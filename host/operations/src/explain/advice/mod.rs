@@ -4,6 +4,7 @@
 //! suggests, and advises a retry only if the verb's plan would send something and has no warning about duplicates.
 
 mod commands;
+pub(super) mod listed;
 mod plans;
 mod remedy;
 
@@ -14,7 +15,7 @@ use waybill_rules::job::status::Status;
 use waybill_store::Pool;
 
 use self::plans::Plans;
-use super::{Record, file_set};
+use super::{OfferedStep, Record, file_set};
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::words::without_commands;
@@ -56,15 +57,16 @@ pub(super) struct Choice {
     /// The action that ends a delivery which is no longer needed, and its command.
     pub way_out: Option<Action>,
     pub dismissal: Option<String>,
-    /// The state suggests a retry, but its plan would send nothing.
-    pub is_retry_blocked: bool,
+    /// The possible steps, without a retry whose plan would send nothing.
+    pub next: Vec<OfferedStep>,
 }
 
 pub(super) async fn choose(pool: &Pool, record: &Record) -> Result<Choice, OperationError> {
+    let mut next = record.offered_steps();
     if let Some(file) = unknown_file_of_set(record) {
         let advice = "Another file of this set may have arrived. Settle its outcome first.".to_owned();
         let recommended = Recommendation::new(record, (advice, Some(Action::Explain(file))));
-        return Ok(Choice { recommended: Some(recommended), ..Choice::default() });
+        return Ok(Choice { recommended: Some(recommended), next, ..Choice::default() });
     }
     let subject = file_set::awaited_member(record).unwrap_or(record);
     let (remedy, way_out) = (remedy::propose(subject), way_out(subject));
@@ -76,7 +78,7 @@ pub(super) async fn choose(pool: &Pool, record: &Record) -> Result<Choice, Opera
     // The plans take several statements to read, and other remedies do not depend on them.
     if record.held || !(retries || gives_up_in_set || record.has_files_beneath()) {
         let recommended = remedy.map(|advice| Recommendation::new(subject, advice));
-        return Ok(Choice { recommended, way_out, dismissal, is_retry_blocked: false });
+        return Ok(Choice { recommended, way_out, dismissal, next });
     }
 
     let plans = Box::pin(Plans::read(pool, record)).await?;
@@ -89,7 +91,7 @@ pub(super) async fn choose(pool: &Pool, record: &Record) -> Result<Choice, Opera
         None => (way_out, dismissal),
     };
     let for_obstacle = plans.for_obstacle().filter(|_| retries);
-    let is_retry_blocked = for_obstacle.is_some();
+    next.retain(|step| !(for_obstacle.is_some() && step.action.as_ref().is_some_and(is_retry)));
     let (about, advice) = match for_set.or(for_files).or(for_obstacle) {
         Some(advice) => (record, Some(advice)),
         None => (subject, remedy),
@@ -100,10 +102,10 @@ pub(super) async fn choose(pool: &Pool, record: &Record) -> Result<Choice, Opera
     });
     let is_barred = way_out.as_ref().is_some_and(|action| plans.bars(action));
     let (way_out, dismissal) = if is_barred { (None, None) } else { (way_out, dismissal) };
-    Ok(Choice { recommended, way_out, dismissal, is_retry_blocked })
+    Ok(Choice { recommended, way_out, dismissal, next })
 }
 
-pub(super) const fn is_retry(action: &Action) -> bool {
+const fn is_retry(action: &Action) -> bool {
     matches!(
         action,
         Action::Retry(_)

@@ -4,7 +4,10 @@
 pub(super) mod owed;
 mod twice;
 
-use waybill_rules::job::model::Job;
+use std::collections::HashMap;
+
+use futures::future::try_join_all;
+use uuid::Uuid;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::Conditions;
 use waybill_rules::rows::SendRule;
@@ -24,12 +27,15 @@ use crate::words::{counted, grouped, quoted};
 /// The most characters of a delivery key.
 const KEY: usize = 200;
 
-/// `None` unless a query of the job's destination has a `row_key`, or had one under which the job still owes rows.
-pub(crate) async fn read(pool: &Pool, job: &Job, conditions: &Conditions) -> Result<Option<RowsOfJob>, StoreError> {
-    if conditions.keyed.queries.is_empty() && !of_job::has_debts(pool, job.id).await? {
-        return Ok(None);
-    }
-    of_job::read(pool, job.id).await.map(Some)
+/// Reads the rows of each job whose destination has a query with a `row_key`, or had one under which it still owes rows.
+pub(crate) async fn read(pool: &Pool, jobs: &[(Uuid, &Conditions)]) -> Result<HashMap<Uuid, RowsOfJob>, StoreError> {
+    let ids = |is_keyed: bool| -> Vec<_> {
+        let wanted = jobs.iter().filter(|(_, conditions)| conditions.keyed.queries.is_empty() != is_keyed);
+        wanted.map(|(id, _)| *id).collect()
+    };
+    let wanted = [ids(true), of_job::with_debts(pool, &ids(false)).await?].concat();
+    let rows = try_join_all(wanted.iter().map(|id| of_job::read(pool, *id))).await?;
+    Ok(wanted.into_iter().zip(rows).collect())
 }
 
 /// The counts of a query, such as `selected 2 rows, not counting 5 already in earlier files or skipped`.

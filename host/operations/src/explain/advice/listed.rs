@@ -1,0 +1,49 @@
+//! The advice for several jobs at once, for a list that offers one action in each row.
+
+use futures::future::try_join_all;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use waybill_rules::job::model::Job;
+use waybill_store::{self as store, Pool};
+
+use super::{Choice, Recommendation, choose};
+use crate::error::OperationError;
+use crate::explain::{OfferedStep, Record};
+use crate::jobs::JobSummary;
+use crate::row_words;
+
+/// What to do about a job, as its explanation advises.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct JobAdvice {
+    /// Its terms, its files and its set. The rest of its status is left out.
+    pub job: JobSummary,
+    /// The amount that awaits a decision, such as `30.50 EUR`. Absent if that is not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub open_amount: Option<String>,
+    /// Absent if nothing needs to be done.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recommended: Option<Recommendation>,
+    /// What a person can do now, and what each step would mean.
+    pub next: Vec<OfferedStep>,
+}
+
+/// Gives the advice for each of these jobs that exists and `is_visible`, newest first.
+pub async fn advise(
+    pool: &Pool,
+    ids: &[Uuid],
+    is_visible: impl Fn(&Job) -> bool,
+) -> Result<Vec<JobAdvice>, OperationError> {
+    let mut jobs = store::jobs_of_deliveries(pool, ids).await?;
+    jobs.retain(|job| ids.contains(&job.id) && is_visible(job));
+    let records = Box::pin(Record::read_all(pool, jobs)).await?;
+    try_join_all(records.iter().map(|record| JobAdvice::of(pool, record))).await
+}
+
+impl JobAdvice {
+    async fn of(pool: &Pool, record: &Record) -> Result<Self, OperationError> {
+        let Choice { recommended, next, .. } = Box::pin(choose(pool, record)).await?;
+        let open_amount = record.rows.as_ref().and_then(|rows| row_words::total(&rows.sums));
+        Ok(Self { job: JobSummary::of_record(record), open_amount, recommended, next })
+    }
+}
