@@ -199,13 +199,16 @@ BEGIN
     END IF;
     RETURN (
         -- `gathered` has one row for each delivery or run and each kind of arrival. `line` adds its totals, and
-        -- `summed` adds up the amounts of all lines. Amounts become text so that JSON readers do not round them.
+        -- `summed` and `refusal` add up all lines. Amounts become text so that JSON readers do not round them.
         WITH gathered AS MATERIALIZED (
             SELECT arrival, max(time_of_sending(job)) AS at, count(*) AS files,
                    array_agg(job ORDER BY time_of_sending(job)) AS senders,
                    jsonb_build_object(
                        'arrival', arrival,
                        'may_be_twice', bool_or(may_be_twice),
+                       'refusals', coalesce(
+                           sum_refusals(array_agg((job).id) FILTER (WHERE may_have_refusals((job).id))), '[]'
+                       ),
                        -- The members and the set's own job, or null outside a set.
                        'files_in_set', max((SELECT nullif(count(*), 0) + 1 FROM members_of((SELECT set_of(job))))),
                        -- The partner's answers disagree, or an open contradiction speaks against the outcome. The
@@ -232,6 +235,14 @@ BEGIN
                      query text, currency text, rows bigint, sent numeric, accepted numeric, refused numeric
                  )
             GROUP BY arrival, query, currency
+        ),
+        refusal AS (
+            SELECT arrival, figure, query, currency, sum(rows) AS rows, sum(amount)::text AS amount
+            FROM line,
+                 jsonb_to_recordset(entry -> 'refusals') AS one (
+                     figure text, query text, currency text, rows bigint, amount numeric
+                 )
+            GROUP BY arrival, figure, query, currency
         )
         SELECT jsonb_build_object(
             'may_lack_files', was_lost_since(since),
@@ -248,6 +259,12 @@ BEGIN
                         FROM summed
                         WHERE summed.arrival = line.arrival
                         ORDER BY query, currency
+                    ),
+                    'refusals', ARRAY(
+                        SELECT to_jsonb(refusal) - 'arrival'
+                        FROM refusal
+                        WHERE refusal.arrival = line.arrival
+                        ORDER BY figure, query, currency
                     )
                 )
                 FROM line

@@ -145,7 +145,7 @@ export async function phoneCall(page) {
     .check();
   await confirm(page, DECIDED, /^Done/);
   await becomes(page, 'Delivered');
-  await sees(page.locator('.timeline'), /admin.*Ticket 8841/);
+  await sees(page.locator('#timeline'), /admin settled the file as delivered.*Ticket 8841/);
 
   await open(page, 'PO-4712');
   const answer = await act(page, 'Request cancellation', { Reason: 'Ordered twice' }, /^Requested\./);
@@ -511,6 +511,26 @@ export async function finance(page) {
   await confirm(page, { Reason: 'It was paid last week' }, /^Done.*Written off.*1 row \(total 30 EUR\)/s);
   await becomes(page, 'Written off');
   await sees(page.locator('.timeline'), /written off by .*It was paid last week/);
+}
+
+export async function figures(page) {
+  await page.goto('/');
+  await sees(inbox(page).locator('.amount'), /^70.00 USD$/);
+  await fitsEachScreen(page, 'open-amount');
+  await follow(inbox(page), 'Review');
+  const shown = await page.locator('#figures').innerText();
+  assert.match(shown, /Accepted\s+10.00.*Refused\s+120.00.*Returned\s+20.00.*off\s+30.00.*open\s+70.00 USD\s+2 rows/s);
+  await unfold(page, 'Timeline');
+  await sees(page.locator('#timeline'), /was delivered.*wrote rows off.*paid by check.*sent again.*corrected/s);
+  for (const part of ['.opening', '#verdict', '#timeline']) {
+    assert.doesNotMatch(await page.locator(part).innerText(), /[0-9a-f]{32}|orker|SHA-256|Total:/);
+  }
+  await fitsEachScreen(page, 'figures');
+  await page.goto('/partners/acme');
+  await follow(page, 'Statement');
+  const link = await page.getByRole('link', { name: /^30.00 USD/ }).first().getAttribute('href');
+  assert.match(new URL(link, page.url()).searchParams.get('q'), /^partner:acme month:[-\d]{7} state:written-off$/);
+  await fitsEachScreen(page, 'statement-with-returns');
 }
 
 export async function lostFile(page) {

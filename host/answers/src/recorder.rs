@@ -14,6 +14,7 @@ use uuid::Uuid;
 use waybill_rules::answers::identifiers::with_hyphens;
 use waybill_rules::answers::returns::{BankEntry, EntryKind, ReturnDoubt, ReturnMatch, SentPayment, match_return};
 use waybill_rules::answers::{AnswerResult, Finding, RecordKind, Subject, TieBy};
+use waybill_rules::stored_text::{BANK_BOOKED, BANK_GIVES_NO_AMOUNT};
 use waybill_source::{RowLabel, RowSecret};
 use waybill_store::StoreError;
 use waybill_store::answers::reading::{self, Reading, RecordIdentifiers, RecordedFinding, UnreadAnswer};
@@ -395,10 +396,10 @@ fn with_comparison(reason: Option<String>, comparison: Option<String>) -> Option
 fn describe_comparison(entry: &BankEntry, sent: Option<&SentPayment>, clue: Option<&str>) -> String {
     let theirs = match (&entry.amount, &entry.original_amount) {
         (Some(booked), Some(original)) if booked != original => {
-            format!("the bank booked {booked} of an original {original}")
+            format!("{BANK_BOOKED} {booked} of an original {original}")
         }
-        (Some(amount), _) | (_, Some(amount)) => format!("the bank booked {amount}"),
-        (None, None) => "the bank gives no amount".to_owned(),
+        (Some(amount), _) | (_, Some(amount)) => format!("{BANK_BOOKED} {amount}"),
+        (None, None) => BANK_GIVES_NO_AMOUNT.to_owned(),
     };
     let ours = match sent.map(|payment| &payment.amount) {
         Some(Some(amount)) => format!("; we sent {amount}"),

@@ -14,7 +14,7 @@ pub fn in_words(decision: &Decision) -> String {
         DecisionKind::Settled => "settled whether the file arrived",
         DecisionKind::Retried => "retried the delivery",
         DecisionKind::Resent => "resent the file",
-        DecisionKind::RetriedRows => "marked refused rows to be sent again",
+        DecisionKind::RetriedRows => "marked rows to be sent again",
         DecisionKind::ResentRows => "marked the file's rows to be sent again",
         DecisionKind::WroteOffRows => "wrote rows off",
         DecisionKind::Checked => "asked for a check of the partner's server",

@@ -21,6 +21,7 @@ pub mod destinations;
 pub mod doctor;
 mod error;
 pub mod explain;
+pub mod figures;
 pub mod http;
 pub mod ids;
 mod job_parameters;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use waybill_store::answers::summaries::Standing;
 use waybill_store::rows::of_job::AmountSum;
 use waybill_store::rows::owed::{LookedUpRow, OwedRow, RowStanding, WhyOwed};
 
@@ -76,13 +77,14 @@ pub fn sums_and_rows(rows: Option<u64>, sums: &[AmountSum]) -> Option<String> {
     parts.into_iter().flatten().reduce(|sums, rows| format!("{sums} in {rows}"))
 }
 
-/// For example `30.50 EUR in 2 rows, 20.50 EUR accepted, 10.00 EUR refused`.
-pub fn sums(sums: &[AmountSum]) -> Option<String> {
+/// For example `30.50 EUR in 2 rows, 20.50 EUR accepted, 10.00 EUR refused`. `standing` tells returns from refusals.
+pub fn sums(sums: &[AmountSum], standing: Option<&Standing>) -> Option<String> {
+    let refused = standing.map_or("refused", Standing::refused_or_returned);
     let has_several_queries = sums.first().zip(sums.last()).is_some_and(|(first, last)| first.query != last.query);
     let in_words = |one: &AmountSum| {
         let query = if has_several_queries { format!(" from {}", one.query) } else { String::new() };
         let mut parts = vec![format!("{} in {}{query}", money(&one.sent, &one.currency), counted(one.rows, "row"))];
-        for (sum, verdict) in [(&one.accepted, "accepted"), (&one.refused, "refused")] {
+        for (sum, verdict) in [(&one.accepted, "accepted"), (&one.refused, refused)] {
             parts.extend(sum.iter().map(|sum| format!("{} {verdict}", money(sum, &one.currency))));
         }
         parts.join(", ")

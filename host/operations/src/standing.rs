@@ -98,6 +98,7 @@ fn add(one: Standing, other: Standing) -> Standing {
         rows: both(one.rows, other.rows),
         accepted_rows,
         refused_rows: one.refused_rows + other.refused_rows,
+        returned_rows: one.returned_rows + other.returned_rows,
         refused_groups: one.refused_groups + other.refused_groups,
         released_rows: one.released_rows + other.released_rows,
         written_off_rows: one.written_off_rows + other.written_off_rows,
@@ -157,9 +158,10 @@ fn is_decided(standing: &Standing) -> bool {
 
 fn summary_with_silence(standing: &Standing) -> Option<String> {
     let state = standing.silence.filter(|_| !is_decided(standing))?.state;
+    let verb = standing.refused_or_returned();
     let refused = match standing.rows {
-        Some(rows) => format!("{} of {} refused", grouped(standing.refused_rows), grouped(rows)),
-        None => format!("{} refused", counted(standing.refused_rows, "row")),
+        Some(rows) => format!("{} of {} {verb}", grouped(standing.refused_rows), grouped(rows)),
+        None => format!("{} {verb}", counted(standing.refused_rows, "row")),
     };
     Some(match (standing.refused_rows, state == SilenceState::Accepted) {
         (0, true) => "accepted by silence".to_owned(),
@@ -199,6 +201,9 @@ fn summary_of_answers(standing: &Standing) -> String {
         (Some(AnswerResult::Refused), _) => "refused".to_owned(),
         (Some(AnswerResult::Received), Some(counts)) => format!("{counts} so far"),
         (Some(AnswerResult::Accepted | AnswerResult::PartlyAccepted), Some(counts)) => counts,
+        (Some(_), None) if standing.returned_rows > 0 => {
+            format!("{} {}", counted(standing.refused_rows, "row"), standing.refused_or_returned())
+        }
         (Some(_), None)
             if standing.shows_no_acceptance && standing.counts_disagree && standing.accepted_rows == Some(0) =>
         {
@@ -268,30 +273,39 @@ pub(crate) fn remark_on_unmatched(standing: &Standing) -> Option<String> {
     Some(format!("{what} awaits a decision in the answer {answer}, and does not count until it is matched."))
 }
 
+/// Counts the rows that the partner has refused or returned by name, and the decisions about them.
+pub fn remark_on_refusals(standing: &Standing) -> Option<String> {
+    if standing.result.is_none_or(|result| result == AnswerResult::Refused) {
+        return None;
+    }
+    let refused = standing.refused_rows.saturating_sub(standing.returned_rows);
+    let done = [(refused, "refused"), (standing.returned_rows, "returned")].into_iter().filter(|(rows, _)| *rows > 0);
+    let done = done.map(|(rows, verb)| format!("{verb} {}", counted(rows, "row")));
+    let done = done.reduce(|one, other| format!("{one} and {other}"))?;
+    let decided = [(standing.released_rows, "retried"), (standing.written_off_rows, "written off")];
+    let decided =
+        decided.into_iter().filter(|(rows, _)| *rows > 0).map(|(rows, how)| format!("{} {how}", grouped(rows)));
+    let decided = decided.reduce(|one, other| format!("{one}, {other}")).map(|words| format!(" ({words})"));
+    Some(format!("The partner {done}{}.", decided.unwrap_or_default()))
+}
+
 fn remarks_on_answers(standing: &Standing) -> Vec<String> {
     let mut remarks = Vec::new();
-    match (standing.result, standing.refused_rows, standing.released_rows) {
+    match (standing.result, standing.refused_rows) {
         (None, ..) => return remarks,
         (Some(AnswerResult::Refused), ..) if standing.was_accepted => remarks.push(
             "The partner had accepted the file earlier. Ask what they processed before you send any of it again."
                 .to_owned(),
         ),
-        (Some(AnswerResult::PartlyAccepted), 0, _) if has_all_rows_accepted(standing) => {
+        (Some(AnswerResult::PartlyAccepted), 0) if has_all_rows_accepted(standing) => {
             remarks.push("The partner refused a file of the set that has no rows.".to_owned());
         }
-        (Some(AnswerResult::PartlyAccepted), 0, _)
+        (Some(AnswerResult::PartlyAccepted), 0)
             if standing.refused_groups == 0 && !standing.is_disputed && !standing.counts_disagree =>
         {
             remarks.push("The partner did not accept every row, and has not identified the remaining rows.".to_owned());
         }
-        (Some(AnswerResult::Refused), ..) | (_, 0, _) => {}
-        (_, refused, released) => {
-            let decided = [(released, "retried"), (standing.written_off_rows, "written off")];
-            let decided =
-                decided.into_iter().filter(|(rows, _)| *rows > 0).map(|(rows, how)| format!("{} {how}", grouped(rows)));
-            let decided = decided.reduce(|one, other| format!("{one}, {other}")).map(|words| format!(" ({words})"));
-            remarks.push(format!("The partner refused {}{}.", counted(refused, "row"), decided.unwrap_or_default()));
-        }
+        _ => remarks.extend(remark_on_refusals(standing)),
     }
     if standing.has_doubtful_labels {
         let remark = if standing.is_numbered_differently {

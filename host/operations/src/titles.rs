@@ -47,6 +47,26 @@ pub fn name(key: &str, created: OffsetDateTime, zone: &Zone, now: OffsetDateTime
     bounded(&(in_words + &own.unwrap_or_default()), LONGEST)
 }
 
+/// True if Waybill generated this key, for a scheduled run or for a job that was given none.
+pub fn is_generated(key: &str) -> bool {
+    let known = partner_key(key);
+    is_generated_key(known) || scheduled(known).is_some()
+}
+
+/// True if a file's name contains the key of its delivery, and that key was generated.
+pub fn has_generated_key(file: &str, key: &str) -> bool {
+    is_generated(key) && file.contains(partner_key(key))
+}
+
+/// The key of a piece, or only its number if the key of its run was generated.
+pub(crate) fn piece(key: &str) -> String {
+    let number = key.rsplit_once("-p").filter(|(run, _)| is_generated(run)).map(|(_, number)| number);
+    number.map_or_else(
+        || crate::words::quoted(key, LONGEST),
+        |number| format!("piece {}", number.trim_start_matches('0')),
+    )
+}
+
 /// Such as `Tuesday's orders at 06:00 CET` or `1 January orders at 06:00 CET`. The time tells the runs of one day apart.
 pub(crate) fn dated(what: &str, at: OffsetDateTime, zone: &Zone, now: OffsetDateTime) -> String {
     let day = day(at, zone, now);

@@ -100,3 +100,17 @@ pub fn parse_unfilled_placeholder(text: &str) -> Option<&str> {
 pub fn is_about_a_setting(text: &str) -> bool {
     text.starts_with("the setting ")
 }
+
+/// Begins the remark on a return's amount, which Waybill appends in parentheses to the bank's own reason.
+pub const BANK_BOOKED: &str = "the bank booked";
+/// Begins that remark if the bank's entry has no amount.
+pub const BANK_GIVES_NO_AMOUNT: &str = "the bank gives no amount";
+
+/// Divides a stored reason into the bank's own words and Waybill's remark on the amounts, if it has one.
+pub fn split_remark_on_amounts(reason: &str) -> (&str, Option<&str>) {
+    let start =
+        [BANK_BOOKED, BANK_GIVES_NO_AMOUNT].iter().filter_map(|phrase| reason.rfind(&format!("({phrase}"))).max();
+    let Some((theirs, ours)) = start.and_then(|start| reason.split_at_checked(start)) else { return (reason, None) };
+    let ours = ours.trim_start_matches('(');
+    (theirs.trim_end(), Some(ours.strip_suffix(')').unwrap_or(ours)))
+}

@@ -13,6 +13,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::database::timestamp::Timestamp;
+use crate::rows::figures::RefusalSum;
 use crate::rows::of_job::{AmountSum, mask_sums};
 
 /// The time limit for a statement. It is long because adding up a month may read the amount of every row in it. A
@@ -24,9 +25,13 @@ const LONGEST_STATEMENT: Duration = Duration::from_mins(2);
 pub struct Figures {
     pub rows: Option<u64>,
     pub accepted_rows: Option<u64>,
+    /// This includes returned payments, as does `refused` in `sums`.
     pub refused_rows: Option<u64>,
     /// One for each query that names an amount, and each currency.
     pub sums: Vec<AmountSum>,
+    /// The refused rows apart from the returned ones, and what has become of both. Only a statement has this.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refusals: Vec<RefusalSum>,
 }
 
 /// The file of a delivery, or files of its set.

@@ -1,19 +1,21 @@
-//! The page of one job: its amount, one headline, the last decision of a person, and its rows. The rest is collapsed.
+//! The page of one job: its figures, one headline, the last decision of a person, and its rows. The rest is collapsed.
 
 use maud::{Markup, html};
 use waybill_api::requests::destinations::{ListDestinations, ShowDestination};
 use waybill_api::requests::job_reads::{DownloadHistory, ExplainJob, JobHistory, ListJobs};
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::explain::{DeliveryReceipt, Line, Story};
+use waybill_operations::figures::Figure;
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::owed::states::{Badge, Tone};
 use waybill_operations::words::{counted, without_commands};
-use waybill_operations::{decisions, row_words};
+use waybill_operations::{decisions, row_words, standing, titles};
 use waybill_rules::zone::Zone;
 use waybill_store::decisions::Decision;
+use waybill_store::rows::figures::RefusalFigure;
 
 use super::job_actions::{self, Actions};
-use super::{answers, approval, audit, evidence, job_steps, kept_files, problem_rows, receipt};
+use super::{answers, approval, audit, evidence, figures, job_steps, kept_files, problem_rows, receipt};
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
 use crate::widgets::days::{class, state_badge};
@@ -48,6 +50,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                 }
                 (figure(job))
             }
+            (figures::of_job(visit, &story))
             (to_approve)
             (verdict(visit, &story, &actions, badge.tone))
             (rows)
@@ -72,9 +75,13 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                             p { (prose(visit, &without_commands(&story.status))) }
                             (evidence::section(visit, &history, zone.as_ref()))
                         }))
-                        (folded("timeline", "Timeline", &timeline(visit, &story.timeline, zone.as_ref())))
+                        (folded("timeline", "Timeline", &timeline(visit, &story.history, zone.as_ref())))
                         (folded("requests", "Audit log", &requests(visit, &history)))
-                        (folded("technical", "Technical details", &technical_details(visit, job, &story)))
+                        (folded("technical", "Technical details", &html! {
+                            (technical_details(visit, job, &story))
+                            h3 { "Events" }
+                            (timeline(visit, &story.timeline, zone.as_ref()))
+                        }))
                     }
                 }
                 div.stack {
@@ -102,6 +109,7 @@ fn figure(job: &JobSummary) -> Markup {
         ),
         None => (job.rows.or(kept.and_then(|file| file.rows)), job.file.clone().or(kept.map(|file| file.name.clone()))),
     };
+    let file = file.filter(|name| !titles::has_generated_key(name, &job.delivery_key));
     let bytes = job.bytes.or(kept.map(|file| file.bytes)).map(|bytes| counted(bytes, "byte"));
     let mut facts = amount.into_iter().chain(rows.map(|rows| counted(rows, "row")).or(bytes)).chain(file);
     html! { @if let Some(first) = facts.next() {
@@ -113,19 +121,18 @@ fn figure(job: &JobSummary) -> Markup {
 fn verdict(visit: &Visit<'_>, story: &Story, actions: &Actions<'_>, tone: Tone) -> Markup {
     let receipt = story.receipt.as_ref().filter(|receipt| receipt.sentence == story.headline);
     let delivered = receipt.map(DeliveryReceipt::without_path);
-    let refusal = receipt.and_then(|receipt| refusal_of_rows(actions.job, &receipt.destination_name));
-    let refused_rows = story.standing.as_ref().map_or(0, |standing| standing.refused_rows);
-    // These notes say what the headline, the steps and the details of the page say already.
+    let refusal = receipt.and_then(|receipt| refusal_of_rows(story, &receipt.destination_name));
+    let has_figures = figures::are_shown(story);
+    // These notes say what the figures, the steps and the details of the page say already.
     let shown_elsewhere = [
-        refusal.as_ref().map(|_| format!("The partner refused {}.", counted(refused_rows, "row"))),
+        story.standing.as_ref().filter(|_| has_figures).and_then(standing::remark_on_refusals),
         receipt.and_then(|one| one.approved_by.as_ref()).map(|person| format!("{person} approved it.")),
         receipt.and_then(|one| one.reference.as_ref()).map(|reference| format!("Its reference is {reference}.")),
     ];
     let is_repeated = |note: &&String| {
         shown_elsewhere.iter().flatten().any(|shown| shown == *note)
             || (note.starts_with("Total: ")
-                && refused_rows == 0
-                && story.keyed_rows.as_ref().is_some_and(|rows| rows.sums.len() == 1))
+                && (has_figures || story.keyed_rows.as_ref().is_some_and(|rows| rows.sums.len() == 1)))
             || (note.starts_with("`waybill row owed`") && problem_rows::is_shown(visit, actions.job))
     };
     let is_told = |decision: &&Decision| {
@@ -139,7 +146,6 @@ fn verdict(visit: &Visit<'_>, story: &Story, actions: &Actions<'_>, tone: Tone) 
         section #verdict.card.verdict.(class(tone)) aria-label="What happened" {
             p.headline { (refusal.as_ref().or(delivered.as_ref()).unwrap_or(&story.headline)) }
             div.notes {
-                @if let Some(delivered) = delivered.as_ref().filter(|_| refusal.is_some()) { p { (delivered) } }
                 @for note in story.notes.iter().filter(|note| !is_repeated(note)) {
                     p.note[is_warning(receipt, note)].warn[is_warning(receipt, note)] { (prose(visit, note)) }
                 }
@@ -158,15 +164,15 @@ fn verdict(visit: &Visit<'_>, story: &Story, actions: &Actions<'_>, tone: Tone) 
 }
 
 fn is_warning(receipt: Option<&DeliveryReceipt>, note: &String) -> bool {
-    receipt.is_some_and(|receipt| receipt.warnings.contains(note)) && !note.starts_with("The partner refused ")
+    receipt.is_some_and(|receipt| receipt.warnings.contains(note))
 }
 
 /// The headline while refused rows await a decision. That the file was delivered matters less then.
-fn refusal_of_rows(job: &JobSummary, partner: &str) -> Option<String> {
-    let standing = job.standing.as_ref().filter(|one| one.needs_person && one.can_decide_by_row())?;
-    let open = standing.undecided_rows;
+fn refusal_of_rows(story: &Story, partner: &str) -> Option<String> {
+    let standing = story.standing.as_ref().filter(|one| one.needs_person && one.can_decide_by_row())?;
+    let open = Figure::of_refusals(&story.refusals, RefusalFigure::Open).rows.filter(|rows| *rows > 0)?;
     let need = if open == 1 { "needs" } else { "need" };
-    (open > 0).then(|| format!("{} that {partner} refused {need} a decision.", counted(open, "row")))
+    Some(format!("{} that {partner} {} {need} a decision.", counted(open, "row"), standing.refused_or_returned()))
 }
 
 /// A part that shows only its title until it is opened. Its id keeps it open when the page is refreshed.
@@ -236,7 +242,7 @@ fn timeline(visit: &Visit<'_>, lines: &[Line], zone: Option<&Zone>) -> Markup {
     html! {
         ol.timeline {
             @for (index, line) in lines.iter().enumerate() {
-                li.person[line.attempt.is_none() || ["Reconciled", "Corrected"].contains(&line.kind.as_str())] {
+                li.person[(line.attempt.is_none() && line.kind != "Answered") || ["Reconciled", "Corrected"].contains(&line.kind.as_str())] {
                     @if line.kind == "Claimed" { h3 { "Attempt " (1 + lines.iter().take(index).filter(|line| line.kind == "Claimed").count()) } }
                     small { (times(visit, line.at, zone)) }
                     (prose(visit, &line.text))

@@ -287,7 +287,7 @@ fn form(page: &Offer<'_>, action: &Action, is_held: bool) -> Option<Form> {
         Action::GiveUp { job, has_rows } => super::rows::give_up(job.id, has_rows, shown.set.as_ref().is_some_and(|set| (1..set.files).contains(&set.delivered))),
         Action::Retry(job) if shown.pieces.is_some() => Form::new::<Retry>(RETRY, json!({ "job": job.id })).reason().with(rarely_needed(&cannot_upload)),
         Action::Retry(job) => Form::new::<Retry>(RETRY, json!({ "job": job.id })).reason(),
-        Action::ReleaseRows { job, .. } | Action::ReleaseRefusedRows { job, .. } => Form::new::<Retry>("Retry the refused rows", json!({ "job": job.id })).reason(),
+        Action::ReleaseRows { job, .. } | Action::ReleaseRefusedRows { job, .. } => Form::new::<Retry>(&format!("Retry the {} rows", shown.standing.as_ref().map_or("refused", |one| one.refused_or_returned())), json!({ "job": job.id })).reason(),
         Action::RunNow { destination, .. } => Form::new::<periods::RunNow>("Run now", json!({ "destination": destination }))
             .means("This sends the next file now, with all rows that are due."),
         Action::ListOwedRows { destination, .. } => super::rows::owed(destination),

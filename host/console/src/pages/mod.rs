@@ -9,6 +9,7 @@ mod balance;
 mod charts;
 mod day;
 mod evidence;
+mod figures;
 mod health;
 mod job;
 mod job_actions;

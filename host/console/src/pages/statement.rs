@@ -37,7 +37,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                     button.primary type="button" data-print { "Print" }
                 }
             }
-            (totals(&statement).markup("No files were sent in this month."))
+            (totals(visit, &statement).markup("No files were sent in this month."))
             @if !statement.notes.is_empty() { ul { @for note in &statement.notes { li { (note) } } } }
             @if !statement.deliveries.is_empty() { h2 { "Deliveries" } (deliveries(visit, &statement).markup("")) }
             p.faint {
@@ -49,31 +49,35 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     Ok(Page::new(statement.title(), body))
 }
 
-fn totals(statement: &Statement) -> Table {
+fn totals(visit: &Visit<'_>, statement: &Statement) -> Table {
     let row = |total: &StatedTotal| {
-        let ([sent, accepted, refused], arrival) = (cells(&total.figures), label(total.arrival));
-        [Cell::new(arrival, html! { b { (arrival) } }), Cell::text(&total.files.to_string()), sent, accepted, refused]
+        // The table of rows finds a month's rows among its delivered files only.
+        let filter = (total.arrival == StatedArrival::Delivered)
+            .then(|| format!("partner:{} month:{}", search_word(&statement.destination_name), statement.month));
+        let arrival = label(total.arrival);
+        let first = [Cell::new(arrival, html! { b { (arrival) } }), Cell::text(&total.files.to_string())];
+        first.into_iter().chain(cells(visit, &total.figures, filter.as_deref())).collect()
     };
-    let [sent, accepted, refused] = FIGURES;
-    Table::new(["Total", "Files", sent, accepted, refused], statement.totals.iter().map(row))
+    let headers = ["Total", "Files"].into_iter().chain(FIGURES).map(str::to_owned);
+    Table::with_columns(headers.collect(), statement.totals.iter().map(row).collect())
+}
+
+fn search_word(name: &str) -> String {
+    if name.contains(char::is_whitespace) { format!("\"{name}\"") } else { name.to_owned() }
 }
 
 fn deliveries(visit: &Visit<'_>, statement: &Statement) -> Table {
     let zone = statement.zone();
     let row = |one: &StatedDelivery| {
-        let ([sent, accepted, refused], totals) = (cells(&one.totals.figures), &one.totals);
+        let totals = &one.totals;
         let left = zone.at(totals.at.0).strftime("%-d %b, %R").to_string();
-        [
-            Cell::new(&left, html! { span.amount { (left) } }),
-            Cell::new(&totals.delivery_key, files(visit, one)),
-            sent,
-            accepted,
-            refused,
-            Cell::text(&totals.approved_by.join(", ")),
-        ]
+        let first =
+            [Cell::new(&left, html! { span.amount { (left) } }), Cell::new(&totals.delivery_key, files(visit, one))];
+        let figures = cells(visit, &totals.figures, Some(&format!("job:{}", totals.job)));
+        first.into_iter().chain(figures).chain([Cell::text(&totals.approved_by.join(", "))]).collect()
     };
-    let [sent, accepted, refused] = FIGURES;
-    Table::new(["Date", "Files", sent, accepted, refused, "Approved by"], statement.deliveries.iter().map(row))
+    let headers = ["Date", "Files"].into_iter().chain(FIGURES).chain(["Approved by"]).map(str::to_owned);
+    Table::with_columns(headers.collect(), statement.deliveries.iter().map(row).collect())
 }
 
 fn files(visit: &Visit<'_>, one: &StatedDelivery) -> Markup {
@@ -88,9 +92,6 @@ fn files(visit: &Visit<'_>, one: &StatedDelivery) -> Markup {
     }
 }
 
-fn cells(of: &Figures) -> [Cell; 3] {
-    figures(of).map(|[amount, rows]| {
-        let shown = html! { @if amount.is_empty() { (rows) } @else { @for part in amount.split_inclusive(" + ") { span.amount { (part) } wbr; } small { (rows) } } };
-        Cell::new(&amount, shown)
-    })
+fn cells(visit: &Visit<'_>, of: &Figures, filter: Option<&str>) -> [Cell; 5] {
+    figures(of).map(|figure| Cell::new(&figure.amount, super::figures::linked(visit, &figure, filter)))
 }

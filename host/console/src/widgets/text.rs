@@ -12,10 +12,11 @@ use waybill_store::Timestamp;
 use crate::visit::Visit;
 
 /// Finds what is formatted specially in a sentence: a time, a job's id, code, or a command that becomes a link.
+/// An answer's id or a generated delivery key is left out, and the noun before it becomes the link.
 /// A backtick with [`waybill_rules::shown::LITERAL_MARK`] after it begins no code.
 #[expect(clippy::unwrap_used, reason = "a constant, which every page uses")]
 static SPECIAL: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new("([0-9-]{10} [0-9:]{8}Z)|([Jj]ob |it, |replacement, |replacement of |retry, |retry of )([0-9a-f-]{36})|`([^`\u{2060}][^`]*)`|waybill (?:destination|partner) resume [0-9a-f-]{36} --tenant [0-9a-f-]{36} --as YOU|run: waybill partner check ([0-9a-f-]{36}) --as YOU").unwrap()
+    Regex::new("([0-9-]{10} [0-9:]{8}Z)|([Jj]ob |it, |replacement, |replacement of |retry, |retry of )([0-9a-f-]{36})|`([^`\u{2060}][^`]*)`|waybill (?:destination|partner) resume [0-9a-f-]{36} --tenant [0-9a-f-]{36} --as YOU|run: waybill partner check ([0-9a-f-]{36}) --as YOU|answer ([0-9a-f-]{36})|([Dd]elivery|set|a resend|before it),? “?((?:[0-9a-f]{32}|[\\w-]+-[0-9]{8}T[0-9]{6}Z-[0-9a-f]{8})(?:-p[0-9]+|/[\\w-]+)?)\\b”?").unwrap()
 });
 
 pub fn prose(visit: &Visit<'_>, text: &str) -> Markup {
@@ -28,6 +29,8 @@ pub fn prose(visit: &Visit<'_>, text: &str) -> Markup {
                 (Some(at), ..) => { @if let Ok(at) = Timestamp::try_from(at.replace(' ', "T")) { (time(visit, at)) } @else { (at) } }
                 (_, Some((before, job)), _) => { (before) a href=(visit.job_link(job)) { (job) } }
                 (.., Some(code)) => { (super::advice::link_for(visit, code).unwrap_or_else(|| html! { code { (code) } })) }
+                _ if part(6).is_some() => { a href=(visit.link(&format!("/answers/{}", part(6).unwrap_or_default()), &[])) { "answer" } }
+                _ if part(8).is_some() => { a href=(visit.search_link(part(8).unwrap_or_default())) { (part(7).unwrap_or_default()) } }
                 _ => { @if let Some(id) = part(5).and_then(|id| id.parse().ok()) { a href=(visit.tab_link(id, "setup")) { "check the server" } } @else { "resume it." } }
             }
         }

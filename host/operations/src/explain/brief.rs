@@ -37,7 +37,12 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
         format!("{} is paused for recovery, and may have been delivered to {partner}.", file.subject)
     } else if let Some(headline) = answered(record, &file) {
         notes.push(match receipt {
-            Some(receipt) => format!("This contradicts the recorded outcome: {}", receipt.sentence),
+            // A file can only be refused after it has arrived, so a refusal contradicts nothing.
+            Some(receipt) if receipt.answer.as_ref().is_some_and(|answer| answer.kind == AnswerKind::Refused) => {
+                let at = receipt.delivered_at.map(|at| day_and_time(at.0, &record.zone, record.conditions.now));
+                format!("The file had reached {partner}{}.", at.map(|at| format!(" on {at}")).unwrap_or_default())
+            }
+            Some(receipt) => format!("This contradicts the recorded outcome: {}", receipt.without_path()),
             None => recorded_beside_an_answer(record).to_owned(),
         });
         // The receipt's first warning is this answer.
@@ -108,7 +113,8 @@ fn file_name(record: &Record) -> FileName {
     let built = job.expected.as_ref().or(record.family.jobs().iter().find_map(|other| other.expected.as_ref()));
     let is_unsent_set = record.conditions.set.as_ref().is_some_and(|set| !set.is_member() && !set.has_begun);
     let kept = record.conditions.fixed_file().filter(|_| !is_unsent_set);
-    let (subject, object) = match built.map(|file| &file.name).or(kept.map(|kept| &kept.name)) {
+    let name = built.map(|file| &file.name).or(kept.map(|kept| &kept.name));
+    let (subject, object) = match name.filter(|name| !titles::has_generated_key(name, &job.delivery_key)) {
         Some(name) if record.conditions.resends.is_some() => {
             (format!("The resend of {}", bounded(name, NAME)), format!("the resend of {}", bounded(name, NAME)))
         }

@@ -10,6 +10,7 @@
 //! - `receipt`, `sending`: the receipt of a delivered file, and where and when it was sent
 //! - `cause`, `error_text`, `api_words`: why a file was not delivered, from recorded errors or an API's message
 //! - `timeline`, `evidence`: a line for each event, including the partner's acknowledgments and checks of its server
+//! - `history`: the short timeline, with outcomes and decisions
 //! - `status_text`: the job's status, for operators and for partners
 //! - `next`, `step`: the steps that a person can take, each with its condition and consequences
 //! - `story`, `plain_text`: all of this put together, and its layout for a terminal
@@ -51,6 +52,7 @@ mod evidence;
 mod family;
 pub(crate) mod file_set;
 pub(crate) mod held;
+mod history;
 pub(crate) mod kept_file;
 mod later_looks;
 mod next;
@@ -102,6 +104,7 @@ use waybill_rules::policy::{Conditions, WaitReason};
 use waybill_rules::zone::Zone;
 use waybill_store::answers::summaries::Standing;
 use waybill_store::owed::problems::ProblemOfDelivery;
+use waybill_store::rows::figures::{self, RefusalSum};
 use waybill_store::rows::of_job::RowsOfJob;
 use waybill_store::{self as store, AttemptEvent, DestinationState, LaterLooks, Pool, StoreError};
 
@@ -147,6 +150,12 @@ pub struct Story {
     pub receipt: Option<DeliveryReceipt>,
     #[serde(rename = "told")]
     pub timeline: Vec<Line>,
+    /// The short timeline: its outcomes, people's approvals and decisions, and the partner's latest answer.
+    #[serde(default)]
+    pub history: Vec<Line>,
+    /// The rows of its file or set that the partner has refused or returned, and what has become of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refusals: Vec<RefusalSum>,
     /// What the partner answered.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answer: Option<PartnerAnswer>,
@@ -219,6 +228,12 @@ impl Record {
     /// What all answers say of the file, or of the set.
     pub const fn standing(&self) -> Option<&Standing> {
         self.partner.standing.as_ref()
+    }
+
+    /// Reads the figures of the rows that the partner has refused or returned.
+    async fn refusals(&self, pool: &Pool) -> Result<Vec<RefusalSum>, StoreError> {
+        let has_refusals = self.is_refused() || self.standing().is_some_and(|standing| standing.has_rows_to_list);
+        if has_refusals { figures::of_delivery(pool, self.job.id).await } else { Ok(Vec::new()) }
     }
 
     /// Reads the requests to cancel or edit the job, and lists them in order with its events.
@@ -320,9 +335,10 @@ impl Record {
         let tenant = self.tenant_option.as_ref().map(|name| format!(" --tenant {name}")).unwrap_or_default();
         Some(format!(
             "The next file gets a new serial number. If the partner expects the number {serial} again, first have them \
-             remove this file and their answer, which would be in the way of the new ones. Then run `waybill partner serial {}{tenant} --last {} --reason WHY`.",
+             remove this file and their answer, which would be in the way of the new ones. Then set the last \
+             number to {last}: `waybill partner serial {}{tenant} --last {last} --reason WHY`.",
             self.destination_name(),
-            serial - 1
+            last = serial - 1
         ))
     }
 

@@ -35,9 +35,11 @@ pub(super) fn remedy(job: &Job, partner: &PartnerSide) -> Option<Step> {
         )),
         Some(standing) if standing.has_rows_to_release => Some(Step::new(
             Action::ReleaseRefusedRows { job: job.into(), destination: job.destination },
-            "Correct the refused rows in your database, then retry them. Only those rows are sent again, in the \
-             next file, if the query still returns them. `waybill job answers` lists them with the partner's \
-             reasons.",
+            &format!(
+                "Correct the {} rows in your database, then retry them. Only those rows are sent again, in the next \
+                 file, if the query still returns them. `waybill job answers` lists them with the partner's reasons.",
+                standing.refused_or_returned()
+            ),
         )),
         Some(standing) if standing.is_disputed => Some(Step::elsewhere(
             "The partner's answers contradict each other. Ask what they processed, and resend nothing until you \

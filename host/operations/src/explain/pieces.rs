@@ -15,6 +15,7 @@ use super::{Record, Story, cause, rows};
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::message::Message;
+use crate::titles;
 use crate::words::{counted, quoted};
 
 /// The most characters of a key.
@@ -36,7 +37,7 @@ fn summary(pieces: &Pieces) -> String {
 }
 
 fn problems(pieces: &Pieces) -> Option<String> {
-    let named: Vec<_> = pieces.problems.iter().map(|one| quoted(&one.delivery_key, NAME)).collect();
+    let named: Vec<_> = pieces.problems.iter().map(|one| titles::piece(&one.delivery_key)).collect();
     (!named.is_empty()).then(|| format!("Look at these pieces first: {}.", named.join(", ")))
 }
 
@@ -90,19 +91,18 @@ impl Record {
 pub(super) fn tell_run(record: &Record, mut story: Story) -> Story {
     let Some(pieces) = &record.conditions.pieces else { return story };
     let key = quoted(&record.job.delivery_key, NAME);
+    let name = titles::name(&key, record.job.created_at, &record.zone, record.conditions.now);
     story.headline =
-        format!("The delivery “{key}” goes to {} in pieces: {}.", record.destination_name(), pieces.in_short());
+        format!("The delivery “{name}” goes to {} in pieces: {}.", record.destination_name(), pieces.in_short());
     story.status = record.status();
     story.notes = Vec::from_iter((pieces.delivered < pieces.total).then(|| pieces.progress()));
     story.notes.extend(record.notes_of_run(pieces));
     story.notes.extend(record.conditions.deadline_missed.then(|| "It missed its deadline.".to_owned()));
     story.notes.extend(record.rows.iter().flat_map(|rows| rows::owed_by_delivery(&rows.owed)));
-    story.notes.push(format!(
-        "The delivered pieces contain {}. The run's delivery keys range from {} to {}.",
-        counted(pieces.delivered_rows, "row"),
-        piece_key(&key, 1),
-        piece_key(&key, pieces.last_number)
-    ));
+    let (first, last) = (piece_key(&key, 1), piece_key(&key, pieces.last_number));
+    let keys = (!titles::is_generated(&key)).then(|| format!(" The run's delivery keys range from {first} to {last}."));
+    let rows = counted(pieces.delivered_rows, "row");
+    story.notes.push(format!("The delivered pieces contain {rows}.{}", keys.unwrap_or_default()));
     if !record.held {
         story.to_the_partner = format!("\"{}\"", pieces.progress());
     }
@@ -136,6 +136,6 @@ pub(super) fn adjust_steps(record: &Record, steps: &mut Vec<OfferedStep>) {
 
 pub(super) fn step_to_first_problem(run: &Job, pieces: &Pieces) -> Option<Step> {
     let piece = pieces.problems.first()?;
-    let advice = format!("Open {} to see what to do.", quoted(&piece.delivery_key, NAME));
+    let advice = format!("Open {} to see what to do.", titles::piece(&piece.delivery_key));
     Some(Step::new(Action::Explain(JobRef { tenant: run.tenant, id: piece.job }), &advice))
 }

@@ -57,7 +57,10 @@ impl Story {
             self.dismissal.iter().map(|command| format!("  - If it is no longer needed, give it up.\n      {command}")),
         );
         lines.push("\nTimeline:".to_owned());
-        lines.extend(self.timeline.iter().map(|line| format!("  {line}")));
+        let mut timeline: Vec<_> = self.timeline.iter().collect();
+        timeline.extend(self.history.iter().filter(|line| line.kind == "Decided"));
+        timeline.sort_by_key(|line| line.at);
+        lines.extend(timeline.iter().map(|line| format!("  {line}")));
         lines.join("\n")
     }
 }

@@ -24,8 +24,8 @@ use super::kept_file;
 use super::partner_side::{AnswerKind, Awaited, PartnerAnswer};
 use super::sending::Sending;
 use super::status_text::because;
-use crate::standing;
 use crate::words::{bounded, counted, day_and_time, grouped, shortened, with_times_in};
+use crate::{standing, titles};
 
 /// Most characters of a file's name or a delivery key.
 const NAME: usize = 400;
@@ -207,7 +207,12 @@ impl DeliveryReceipt {
 
     /// The sentence with the destination's name in place of the file's path.
     pub fn without_path(&self) -> String {
-        let Some(path) = &self.path else { return self.sentence.clone() };
+        let Some(path) = &self.path else {
+            let file = self.file.as_ref().filter(|file| titles::has_generated_key(file, &self.delivery_key));
+            let place = format!(" to {}", self.destination_name);
+            return file
+                .map_or(self.sentence.clone(), |file| self.sentence.replacen(&format!(" as {file}"), &place, 1));
+        };
         let place = format!(" to {}", self.destination_name);
         self.sentence.replacen(&format!(", the last one to {path}"), &place, 1).replacen(
             &format!(" to {path}"),
@@ -254,7 +259,7 @@ impl DeliveryReceipt {
         let of_last = if self.files.is_empty() { "" } else { "Last file: " };
         let outcome = [
             ("Rows", rows_of(&self.files).or(self.rows).map(grouped)),
-            ("Amount", crate::row_words::sums(&self.sums)),
+            ("Amount", crate::row_words::sums(&self.sums, self.standing.as_ref())),
             ("Approved", self.approved_by.as_ref().map(approved)),
             ("Settings signed by", (!self.settings_signed_by.is_empty()).then(|| self.settings_signed_by.join(", "))),
             ("Evidence", self.evidence.as_ref().map(|evidence| format!("{of_last}{evidence}"))),

@@ -13,6 +13,7 @@ impl Story {
     pub(super) async fn add_requests(&mut self, pool: &Pool, record: &Record) -> Result<(), StoreError> {
         let jobs: Vec<_> = record.family.jobs().iter().map(|job| job.id).collect();
         let all = decisions::about(pool, &jobs).await?;
+        self.history = super::history::lines(record, &self.timeline, &all);
         self.last_decision = all.iter().rfind(|one| one.kind != DecisionKind::Checked).cloned();
         // Only a check that was requested after the last decision is still relevant.
         let check = all.last().filter(|one| one.kind == DecisionKind::Checked && one.job == record.job.id);

@@ -16,13 +16,14 @@ impl Story {
     pub async fn read(pool: &Pool, job: JobRef) -> Result<Self, OperationError> {
         let record = jobs::record(pool, job).await?;
         let advice::Choice { recommended, way_out, dismissal, next } = advice::choose(pool, &record).await?;
-        let timeline = record.timeline(pool).await?;
-        let mut story = Self { recommended, dismissal, way_out, next, timeline, ..Self::without_advice(&record) };
+        let (timeline, refusals) = (record.timeline(pool).await?, record.refusals(pool).await?);
+        let mut story =
+            Self { recommended, dismissal, way_out, next, timeline, refusals, ..Self::without_advice(&record) };
         story.add_requests(pool, &record).await?;
         Ok(story)
     }
 
-    /// It has no steps and no timeline either.
+    /// It has no steps, timelines or figures either.
     pub(crate) fn without_advice(record: &Record) -> Self {
         let mut story = file_set::story(record);
         story.status = rows::notes(record, true).iter().fold(story.status, |text, note| text + " " + note);
@@ -57,6 +58,8 @@ impl Story {
             receipt,
             state: state(job.status, job.failure_reason),
             timeline: Vec::new(),
+            history: Vec::new(),
+            refusals: Vec::new(),
             answer: record.partner.answer.clone(),
             standing: record.partner.standing.clone(),
             status: record.status(),

@@ -14,7 +14,7 @@ use super::status_text::{cancellation, grounds, why_exhausted};
 use crate::words::{bounded, quoted, short, stopped};
 
 /// Most characters of one text of a person, a plugin or a server.
-const WORDS: usize = 400;
+pub(super) const WORDS: usize = 400;
 
 /// One thing that happened.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -22,7 +22,7 @@ pub struct Line {
     /// Unique within a job, and the same at every reading.
     pub key: String,
     pub at: Timestamp,
-    /// `Created`, `Edited`, `CancellationRequested`, or the event's kind.
+    /// `Created`, `Edited`, `CancellationRequested`, or the event's kind. A short timeline also has `Decided` and `Answered`.
     pub kind: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attempt: Option<String>,

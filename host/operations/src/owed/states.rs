@@ -117,7 +117,7 @@ pub fn tone_of_day(counts: &BTreeMap<FileState, u32>) -> Tone {
 pub(super) const fn general_cause(state: FileState) -> Option<&'static str> {
     match state {
         FileState::Contradicted => Some("New evidence contradicts the recorded outcome."),
-        FileState::RowsRefused => Some("The partner has the file, and refused some of its rows."),
+        FileState::RowsRefused => Some("The partner has the file, and refused or returned some of its rows."),
         FileState::RowsOwed => Some("Some rows are still owed, and will not be sent until you act."),
         FileState::RowsToFollow => Some("Some rows are still owed, and will go into a later file."),
         FileState::RowsSettled => Some("All its rows were delivered in other files, written off or withdrawn."),
@@ -204,7 +204,7 @@ impl Tally<'_> {
         let parts = [
             (wrong - unknown - refused - owing, "", "went wrong".to_owned()),
             (unknown, "", "may have arrived".to_owned()),
-            (refused, "", "had rows refused".to_owned()),
+            (refused, "", "had rows refused or returned".to_owned()),
             (owing, "", "left rows unsent".to_owned()),
             (delivered, "", format!("{} delivered", be(delivered))),
             (to_come, at_least, format!("{} still to come", be(to_come))),

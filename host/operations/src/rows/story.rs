@@ -9,6 +9,7 @@ use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::answers::codes::{self, ReasonCode};
 use waybill_rules::answers::mentions::MENTIONED;
+use waybill_rules::stored_text::split_remark_on_amounts;
 use waybill_store::Timestamp;
 use waybill_store::answers::read::VerdictOfRow;
 use waybill_store::answers::summaries::SilenceState;
@@ -79,11 +80,12 @@ impl StoryEntry {
     /// The meaning of the partner's code, and the words that came with it.
     pub fn details(&self) -> Option<String> {
         let meaning = self.reason_code.as_ref().map(|known| format!("{}: {}", known.code, known.meaning));
-        let quoted = self.quoted.iter().map(|words| codes::without_code(words, self.reason_code.as_ref()));
-        let quoted = quoted.filter(|words| !words.is_empty());
+        let (theirs, ours) = split_remark_on_amounts(self.quoted.as_deref().unwrap_or_default());
+        let quoted = Some(codes::without_code(theirs, self.reason_code.as_ref())).filter(|words| !words.is_empty());
+        let ours = ours.map(|remark| crate::words::sentence(&bounded(remark, 800)));
         let by = if self.kind == StoryKind::LeftOut { "The error" } else { "Their words" };
         let quoted = quoted.map(|words| format!("{by}: “{}”", bounded(words, 800)));
-        meaning.into_iter().chain(quoted).reduce(|meaning, quoted| format!("{meaning} {quoted}"))
+        meaning.into_iter().chain(quoted).chain(ours).reduce(|meaning, quoted| format!("{meaning} {quoted}"))
     }
 }
 

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::zone::Zone;
+use waybill_store::rows::figures::RefusalFigure;
 use waybill_store::statements::{self, StatedArrival, StatedDelivery, StatedFiles, StatedTotal};
 use waybill_store::{self as store, Pool, Timestamp};
 
@@ -174,7 +175,11 @@ fn notes(files: &StatedFiles, is_over: bool) -> Vec<String> {
             .then(|| "No recorded answer has counts of accepted or refused rows.".to_owned()),
         note(&is_undecided, "In {}, some rows have no recorded acceptance or refusal."),
         any(|one| one.totals.figures.refused_rows > Some(0))
-            .then(|| "A refused row that is resent in another file counts as sent each time.".to_owned()),
+            .then(|| "A refused or returned row that is sent again counts as sent each time.".to_owned()),
+        any(|one| one.totals.figures.refusals.iter().any(|sum| sum.figure == RefusalFigure::WrittenOff)).then(|| {
+            "A written-off row also counts as refused or returned. Rows that were never sent are not counted."
+                .to_owned()
+        }),
     ]
     .into_iter()
     .flatten()

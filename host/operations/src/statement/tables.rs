@@ -1,18 +1,21 @@
 //! Lays out a monthly statement as tables, for a page, a terminal and a spreadsheet.
 
 use waybill_rules::status::delivery::DeliveryStatus;
+use waybill_store::rows::figures::RefusalFigure::{self, Refused, Returned, WrittenOff};
+use waybill_store::rows::figures::RefusalSum;
 use waybill_store::rows::of_job::AmountSum;
 use waybill_store::statements::{Figures, StatedArrival, StatedDelivery};
 
 use super::Statement;
 use crate::csv;
+use crate::figures::Figure;
 use crate::row_words::amounts;
 use crate::words::{counted, grouped};
 
 /// The headers of [`figures`].
-pub const FIGURES: [&str; 3] = ["Sent", "Accepted", "Refused"];
+pub const FIGURES: [&str; 5] = ["Sent", "Accepted", "Refused", "Returned", "Written off"];
 
-const CSV_COLUMNS: [&str; 18] = [
+const CSV_COLUMNS: [&str; 22] = [
     "Partner",
     "Destination",
     "Left at",
@@ -31,6 +34,10 @@ const CSV_COLUMNS: [&str; 18] = [
     "Approved by",
     "Remarks",
     "Job",
+    "Rows returned",
+    "Rows written off",
+    "Sum returned",
+    "Sum written off",
 ];
 
 pub const fn label(arrival: StatedArrival) -> &'static str {
@@ -41,14 +48,19 @@ pub const fn label(arrival: StatedArrival) -> &'static str {
     }
 }
 
-/// The amount and the number of the rows that were sent, accepted and refused. What is not known is empty.
-pub fn figures(of: &Figures) -> [[String; 2]; 3] {
-    let rows = |rows: Option<u64>| rows.map(|rows| counted(rows, "row")).unwrap_or_default();
-    [
-        [amounts(&of.sums, |sum| Some(&sum.sent)), rows(of.rows)],
-        [amounts(&of.sums, |sum| sum.accepted.as_ref()), rows(of.accepted_rows)],
-        [amounts(&of.sums, |sum| sum.refused.as_ref()), rows(of.refused_rows)],
-    ]
+/// The figures that [`FIGURES`] names.
+pub fn figures(of: &Figures) -> [Figure; 5] {
+    let [refused, returned, written_off] = [Refused, Returned, WrittenOff].map(|figure| of_refusals(of, figure));
+    let sent = Figure { rows: of.rows, amount: amounts(&of.sums, |sum| Some(&sum.sent)), state: None };
+    let accepted =
+        Figure { rows: of.accepted_rows, amount: amounts(&of.sums, |sum| sum.accepted.as_ref()), state: None };
+    [sent, accepted, refused, returned, written_off]
+}
+
+/// The figure is unknown, rather than zero, until the partner has answered.
+fn of_refusals(of: &Figures, figure: RefusalFigure) -> Figure {
+    let is_known = of.refused_rows.is_some() || !of.refusals.is_empty();
+    if is_known { Figure::of_refusals(&of.refusals, figure) } else { Figure::default() }
 }
 
 /// What is unusual about a delivery, in a few words. The statement's notes say what follows from it.
@@ -84,6 +96,12 @@ impl Statement {
             let text = |text: Option<&String>| csv::field(text.map_or("", String::as_str));
             // The database wrote these decimals, and a spreadsheet must read them as numbers.
             let decimal = |sum: Option<&String>| sum.cloned().unwrap_or_default();
+            let part = |figure| {
+                let has_currency = |one: &&RefusalSum| {
+                    sum.is_some_and(|sum| one.query.as_ref() == Some(&sum.query) && one.currency == sum.currency)
+                };
+                figures.refusals.iter().filter(has_currency).find(|one| one.figure == figure)?.amount.as_ref()
+            };
             vec![
                 csv::field(&self.partner),
                 csv::field(&self.destination_name),
@@ -104,6 +122,10 @@ impl Statement {
                 csv::field(&totals.approved_by.join("; ")),
                 csv::field(&remarks(one)),
                 csv::field(&totals.job.to_string()),
+                count(of_refusals(figures, Returned).rows),
+                count(of_refusals(figures, WrittenOff).rows),
+                decimal(part(Returned)),
+                decimal(part(WrittenOff)),
             ]
         };
         let lines = self.deliveries.iter().flat_map(|one| {

@@ -45,26 +45,38 @@ impl Statement {
 }
 
 fn in_words(statement: &statement::Statement) -> String {
-    let (zone, [sent, accepted, refused]) = (statement.zone(), FIGURES);
-    let cells = |of: &Figures| figures(of).map(|[amount, rows]| format!("{amount}\n{rows}").trim().to_owned());
+    let (zone, [sent, accepted, refused, returned, written_off]) = (statement.zone(), FIGURES);
+    let cells = |of: &Figures| figures(of).map(|one| format!("{}\n{}", one.amount, one.counted()).trim().to_owned());
     let totals = statement.totals.iter().map(|total| {
-        let [sent, accepted, refused] = cells(&total.figures);
-        [label(total.arrival).to_owned(), total.files.to_string(), sent, accepted, refused]
+        let [sent, accepted, refused, returned, written_off] = cells(&total.figures);
+        [label(total.arrival).to_owned(), total.files.to_string(), sent, accepted, refused, returned, written_off]
     });
     let deliveries = statement.deliveries.iter().map(|one| {
-        let [sent, accepted, refused] = cells(&one.totals.figures);
+        let [sent, accepted, refused, returned, written_off] = cells(&one.totals.figures);
         let left = format!("{}\n{}", zone.at(one.totals.at.0).strftime("%F %R"), label(one.arrival));
         let run = one.pieces.map(|_| &one.totals.delivery_key);
         let names = one.totals.files.iter().chain(run).chain(&one.totals.references).map(|name| bounded(name, 200));
         let names = names.chain([remarks(one)]).collect::<Vec<_>>().join("\n");
-        [left, names.trim().to_owned(), sent, accepted, refused, bounded(&one.totals.approved_by.join(", "), 200)]
+        [
+            left,
+            names.trim().to_owned(),
+            sent,
+            accepted,
+            refused,
+            returned,
+            written_off,
+            bounded(&one.totals.approved_by.join(", "), 200),
+        ]
     });
     let mut parts = vec![format!("{} ({})", statement.title(), statement.time_zone)];
     if statement.deliveries.is_empty() {
         parts.push("No files were sent in this month.".to_owned());
     } else {
-        parts.push(output::table(["", "Files", sent, accepted, refused], totals).trim_fmt());
-        parts.push(output::table(["Date", "Files", sent, accepted, refused, "Approved by"], deliveries).trim_fmt());
+        parts.push(output::table(["", "Files", sent, accepted, refused, returned, written_off], totals).trim_fmt());
+        parts.push(
+            output::table(["Date", "Files", sent, accepted, refused, returned, written_off, "Approved by"], deliveries)
+                .trim_fmt(),
+        );
     }
     parts.extend((!statement.notes.is_empty()).then(|| statement.notes.join("\n")));
     parts.join("\n\n")

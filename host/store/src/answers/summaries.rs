@@ -27,6 +27,8 @@ pub struct Standing {
     pub accepted_rows: Option<u64>,
     /// The rows that the answers name and refuse.
     pub refused_rows: u64,
+    /// How many of the refused rows are payments that the bank has returned.
+    pub returned_rows: u64,
     /// The refused groups, such as blocks of payments, whose rows the answers do not name.
     pub refused_groups: u64,
     /// How many of the refused rows are marked to be sent again, or were sent again.
@@ -123,6 +125,15 @@ impl Standing {
     /// True if refused rows can be retried, and it is certain which rows they are.
     pub const fn can_decide_by_row(&self) -> bool {
         self.has_rows_to_release && !self.has_doubtful_labels
+    }
+
+    /// What the partner has done with the rows that `refused_rows` counts, as a past participle.
+    pub const fn refused_or_returned(&self) -> &'static str {
+        match self.returned_rows {
+            0 => "refused",
+            returned if returned >= self.refused_rows => "returned",
+            _ => "refused or returned",
+        }
     }
 
     pub fn is_accepted_by_silence(&self) -> bool {

@@ -15,6 +15,7 @@ SELECT jsonb_build_object('asked', asked.id, 'job', job.id, 'standing', jsonb_st
            'result', verdict.result, 'rows', job.row_count, 'accepted_rows', verdict.accepted_rows, 'refused_rows', verdict.refused_rows,
            'refused_groups', verdict.refused_groups, 'released_rows', refused.released, 'written_off_rows', refused.written_off,
            'undecided_rows', refused.releasable,
+           'returned_rows', count_returned_rows(CASE WHEN verdict.refused_rows > 0 THEN job.id END),
            'has_rows_to_release', refused.releasable > 0 AND NOT verdict.is_disputed AND NOT lost.since,
            'may_have_left_again', refused.releasable > 0 AND lost.since, 'was_accepted', verdict.was_accepted,
            'has_rows_to_list', verdict.result IN ('partly_accepted', 'refused') OR verdict.pending_rows > 0,

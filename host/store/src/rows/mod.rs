@@ -8,6 +8,7 @@
 pub mod balance;
 pub mod change;
 pub mod decisions;
+pub mod figures;
 pub mod first_file;
 pub mod labels;
 pub mod lists;

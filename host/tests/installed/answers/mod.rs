@@ -7,6 +7,7 @@ pub(super) mod converted;
 mod doubts;
 mod downloads;
 mod fetching;
+mod figures;
 mod judged;
 mod labels;
 mod large_files;

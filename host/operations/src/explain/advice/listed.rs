@@ -5,11 +5,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
+use waybill_store::owed::problems::FileState;
+use waybill_store::rows::figures::{RefusalFigure, RefusalSum};
 use waybill_store::{self as store, Pool};
 
 use super::{Choice, Recommendation, choose};
 use crate::error::OperationError;
 use crate::explain::{OfferedStep, Record};
+use crate::figures::Figure;
 use crate::jobs::JobSummary;
 use crate::row_words;
 
@@ -43,7 +46,17 @@ pub async fn advise(
 impl JobAdvice {
     async fn of(pool: &Pool, record: &Record) -> Result<Self, OperationError> {
         let Choice { recommended, next, .. } = Box::pin(choose(pool, record)).await?;
-        let open_amount = record.rows.as_ref().and_then(|rows| row_words::total(&rows.sums));
+        let open_amount = open_amount(record, &record.refusals(pool).await?);
         Ok(Self { job: JobSummary::of_record(record), open_amount, recommended, next })
     }
+}
+
+/// The whole file is open unless only some of its rows need a person. Rows that it has left out are not in its sums.
+fn open_amount(record: &Record, refusals: &[RefusalSum]) -> Option<String> {
+    let state = record.state_with_rows()?;
+    if !refusals.is_empty() || state == FileState::RowsRefused {
+        return Some(Figure::of_refusals(refusals, RefusalFigure::Open).amount).filter(|amount| !amount.is_empty());
+    }
+    let is_whole = !matches!(state, FileState::RowsOwed | FileState::RowsToFollow | FileState::Delivered);
+    row_words::total(&record.rows.as_ref().filter(|_| is_whole)?.sums)
 }

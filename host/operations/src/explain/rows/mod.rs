@@ -70,7 +70,7 @@ pub(super) fn notes(record: &Record, in_full: bool) -> Vec<String> {
                 .to_owned(),
         );
     }
-    notes.extend(owed::notes(rows));
+    notes.extend(owed::notes(record, rows));
     notes.extend(fate(record, rows));
     notes
 }

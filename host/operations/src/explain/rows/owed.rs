@@ -142,8 +142,9 @@ pub fn owed_by_delivery(owed: &OwedByDelivery) -> Vec<String> {
     row_words::owed(&owed.counts).into_iter().chain(dropped).chain(row_words::withdrawn(owed.withdrawn)).collect()
 }
 
-pub(super) fn notes(rows: &RowsOfJob) -> Vec<String> {
-    let mut notes = Vec::from_iter(row_words::sums(&rows.sums).map(|sums| format!("Total: {sums}.")));
+pub(super) fn notes(record: &Record, rows: &RowsOfJob) -> Vec<String> {
+    let mut notes =
+        Vec::from_iter(row_words::sums(&rows.sums, record.standing()).map(|sums| format!("Total: {sums}.")));
     notes.extend(rows.queries.iter().filter(|one| one.gone > 0).map(|one| {
         format!(
             "The query{} no longer returns {} of this file's rows, but the file still contains them.",
