@@ -551,6 +551,7 @@ ALTER TABLE audit ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE audit ADD CONSTRAINT audit_pkey PRIMARY KEY (id);
 CREATE INDEX ix_audit_action ON audit USING btree (action, recorded_at, id) WHERE (origin IS NOT NULL);
 CREATE INDEX ix_audit_actor ON audit USING btree ("left"(actor, 200), recorded_at, id) WHERE (origin IS NOT NULL);
+CREATE INDEX ix_audit_decisions ON audit USING btree (recorded_at, id) WHERE (action = ANY (ARRAY['write_off_rows'::text, 'restored_write_off'::text, 'resend_rows'::text, 'send_owed_rows'::text, 'job.approve'::text, 'job.give_up'::text, 'action.give_up'::text, 'job.cancel'::text, 'job.replace'::text, 'job.resend'::text, 'job.reconcile'::text, 'job.correct'::text, 'job.release'::text, 'job.adopt'::text, 'job.remove_file'::text, 'answer.record'::text, 'answer.tie'::text, 'answer.dismiss'::text, 'row.confirm'::text, 'destination.pause'::text, 'destination.enable'::text, 'destination.retire'::text, 'destination.state_serial'::text, 'schedule.send_period'::text, 'schedule.skip_period'::text, 'schedule.approve_query'::text]));
 CREATE INDEX ix_audit_lost_jobs ON audit USING btree (((detail ->> 'owed_to'::text))) WHERE (outcome = 'LostInRestore'::text);
 CREATE INDEX ix_audit_target ON audit USING btree (target, id);
 CREATE INDEX ix_audit_tenant ON audit USING btree (tenant_id, id);

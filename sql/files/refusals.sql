@@ -141,13 +141,10 @@ COMMENT ON FUNCTION describe_unapproved_file IS
 GRANT EXECUTE ON FUNCTION describe_unapproved_file TO waybill_api, waybill_corrector, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;
 
-CREATE FUNCTION compare_with_refused_files(of_job uuid) RETURNS jsonb
+CREATE FUNCTION refused_jobs_before(of_job uuid) RETURNS TABLE (job export_jobs, place bigint)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
     this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
-    own_batches bigint[] := ARRAY(
-        SELECT id FROM row_batches WHERE job_id = of_job AND attempt_id = this_job.attempt_id
-    );
     -- The job's own delivery, and those of its destination that have an open problem.
     keys text[] := ARRAY(
         SELECT this_job.delivery_key
@@ -158,6 +155,36 @@ DECLARE
           AND destination_id = this_job.destination_id
           AND closed_at IS NULL
           AND delivery_key IS NOT NULL
+    );
+BEGIN
+    RETURN QUERY
+    SELECT latest.one,
+           row_number() OVER (
+               ORDER BY (latest.one).delivery_key <> this_job.delivery_key, (latest.one).created_at DESC
+           )
+    FROM (
+        -- Once a corrected file is approved, any problem that its delivery has later is not about the refusal.
+        SELECT DISTINCT ON (delivery_key) one
+        FROM jobs_with_keys(this_job.tenant_id, keys) AS one
+        WHERE is_refused(one)
+           OR delivery_key <> this_job.delivery_key
+               AND EXISTS (SELECT FROM kept_files WHERE job_id = one.id AND approved_by IS NOT NULL)
+        ORDER BY delivery_key, created_at DESC
+    ) AS latest
+    WHERE is_refused(latest.one)
+    ORDER BY 2 LIMIT 5;
+END $$;
+COMMENT ON FUNCTION refused_jobs_before IS
+    'Returns up to five jobs whose refused files an approver of this job should know of, in the order of `place`: the '
+    'last refused one of its own delivery, and then those of its destination that still need attention, newest first.';
+GRANT EXECUTE ON FUNCTION refused_jobs_before TO waybill_api;
+
+CREATE FUNCTION compare_with_refused_files(of_job uuid) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+    own_batches bigint[] := ARRAY(
+        SELECT id FROM row_batches WHERE job_id = of_job AND attempt_id = this_job.attempt_id
     );
 BEGIN
     RETURN to_jsonb(ARRAY(
@@ -185,19 +212,13 @@ BEGIN
                 HAVING count(*) > 0
             )
         )
-        FROM (
-            SELECT DISTINCT ON (delivery_key) job
-            FROM jobs_with_keys(this_job.tenant_id, keys) AS job
-            WHERE is_refused(job)
-            ORDER BY delivery_key, created_at DESC
-        ) AS latest, unnest(ARRAY[latest.job]) AS refused
-        ORDER BY refused.delivery_key <> this_job.delivery_key, refused.created_at DESC LIMIT 5
+        FROM refused_jobs_before(of_job) AS earlier, unnest(ARRAY[earlier.job]) AS refused
+        ORDER BY earlier.place
     ));
 END $$;
 COMMENT ON FUNCTION compare_with_refused_files IS
-    'Compares what a running job has built with the last refused file of its delivery, and with the refused files of '
-    'its destination that still need attention. Returns a JSON array of up to five refusals, that of its own delivery '
-    'first. Each has the keys of describe_refusal, other_delivery (the refused delivery''s key, or null if it is the '
+    'Compares what a running job has built with the files of refused_jobs_before. Returns a JSON array in their order. '
+    'Each element has the keys of describe_refusal, other_delivery (the refused delivery''s key, or null if it is the '
     'job''s own), has_same_content and rows. rows counts the rows of the refused file (refused), those of them that '
     'the new file has too (repeated), and those that it has with the same values (unchanged).';
 GRANT EXECUTE ON FUNCTION compare_with_refused_files TO waybill_worker;

@@ -70,6 +70,13 @@ BEGIN
     FROM journaled_rows(rows_json)
     RETURNING * INTO skip_batch;
     PERFORM restore_entries(skip_batch, rows_json);
+    -- The audit log gets the decision back under another action, which hosts do not copy to their journals again.
+    INSERT INTO audit (tenant_id, actor, action, target, detail, recorded_at)
+    SELECT entry.tenant_id, entry.actor, 'restored_write_off', entry.target,
+           jsonb_build_object('figures', jsonb_build_object('rows', skip_batch.rows_taken, 'sums', '[]'::jsonb))
+               || (entry.detail - 'batch' - 'positions'),
+           entry.recorded_at
+    WHERE NOT EXISTS (SELECT FROM audit WHERE id = entry.id AND recorded_at = entry.recorded_at);
 END $$;
 COMMENT ON FUNCTION restore_write_off IS
     'Restores one lost decision about rows from a journal line. It records the rows of a write-off as skipped, and '
@@ -95,7 +102,16 @@ BEGIN
     LOOP
         PERFORM mark_rows_to_send_again(remaining.record_id, remaining.keys, remaining.actor, remaining.given);
         -- The partner may have accepted these rows since. `unsure` makes them wait for a person's decision.
-        UPDATE row_debts SET why = 'unsure' WHERE key = ANY (remaining.keys);
+        -- To ask the partner, that person needs their keys, which are known if an answer has refused them.
+        UPDATE row_debts
+        SET why = 'unsure',
+            words = coalesce(words, (
+                SELECT coalesce(row_key, reported.words)
+                FROM findings_about(key) AS reported
+                WHERE result = 'refused' AND row_key IS DISTINCT FROM '{}'
+                LIMIT 1
+            ))
+        WHERE key = ANY (remaining.keys);
         PERFORM report_stuck_owed_rows(remaining.record_id);
     END LOOP;
 END $$;

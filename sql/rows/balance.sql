@@ -150,7 +150,10 @@ BEGIN
                            WHERE batch_id = entry.batch_id AND position = entry.position
                        )
                        FROM row_entries AS entry
-                       WHERE key = keys[place] AND is_current
+                       WHERE key = keys[place]
+                         AND is_current
+                         -- The amounts of a skip were never sent.
+                         AND (SELECT kind <> 'skip' FROM row_batches WHERE id = entry.batch_id)
                    )
                END AS sent
         -- Turning the statuses into arrays pairs them with the other arrays by position, without a join.

@@ -3,31 +3,9 @@
 -- until nothing is left. Rows are identified by the digests of their keys (`keys`). A job's delivery is found by
 -- main_delivery_key, which is its delivery key or, for a member of a set, that of the set.
 --
--- A write-off is stored as a skip: a batch without a file, whose rows count as already sent.
+-- A write-off is stored as a skip: a batch without a file, whose rows count as already sent. It keeps their amounts.
 
-CREATE FUNCTION audit_row_decision(
-    of_batch bigint, positions int4multirange, person text, why text, sends_again boolean DEFAULT false
-) RETURNS void
-LANGUAGE sql AS $$
-    INSERT INTO audit (tenant_id, actor, action, target, detail)
-    SELECT tenant_id, person, CASE WHEN sends_again THEN 'resend_rows' ELSE 'write_off_rows' END, destination_id::text,
-           jsonb_build_object(
-               'reason', why,
-               'batch', of_batch,
-               'positions', positions * int4multirange(int4range(chunk << 14, (chunk + 1) << 14))
-           )
-    FROM row_records AS ledger
-    JOIN destinations ON destinations.id = destination_id,
-        -- A shift by 14 bits converts between a position and the number of its chunk of 16,384 positions.
-        generate_series(coalesce(lower(positions), 0) >> 14, coalesce(upper(positions) - 1, 0) >> 14) AS chunk
-    WHERE ledger.id = (SELECT record_id FROM row_batches WHERE id = of_batch)
-$$;
-COMMENT ON FUNCTION audit_row_decision IS
-    'Adds a person''s decision about the rows at these positions of a batch to the audit log, in entries of at most '
-    '16,384 rows. The decision is a write-off or skip or, with sends_again, to send the rows again, which may undo a '
-    'write-off. Hosts copy these entries to their journals, so that the decision survives a restore.';
-
-CREATE FUNCTION write_off(of_ledger integer, keys uuid[], person text, stated_reason text) RETURNS void
+CREATE FUNCTION write_off(of_ledger integer, keys uuid[], person text, stated_reason text, of_job uuid) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
     skip bigint;
@@ -48,14 +26,29 @@ BEGIN
     -- such rows.
     WITH passed AS (UPDATE row_entries SET is_current = false WHERE key = ANY (keys) AND is_current RETURNING batch_id)
     UPDATE row_batches SET was_passed = true WHERE id = ANY (ARRAY(SELECT DISTINCT batch_id FROM passed));
-    WITH ended AS (DELETE FROM row_debts WHERE key = ANY (keys) RETURNING key, digest)
+    INSERT INTO row_amounts (batch_id, position, key, amount, currency)
+    SELECT skip, max(place) - 1, key, max(amount), max(currency)
+    -- Grouping a union joins the rows with their amounts in one pass.
+    FROM (
+        SELECT key, place, NULL AS amount, NULL AS currency FROM unnest(keys) WITH ORDINALITY AS one (key, place)
+        UNION ALL
+        SELECT key, NULL, amount, currency FROM amounts_of_owed_rows(keys)
+    ) AS half
+    GROUP BY key
+    HAVING count(amount) > 0;
     INSERT INTO row_entries (key, digest, batch_id, position)
-    SELECT key, digest, skip, row_number() OVER () - 1
-    FROM ended;
-    PERFORM audit_row_decision(skip, int4multirange(int4range(0, cardinality(keys))), person, stated_reason);
+    SELECT one.key, digest, skip, place - 1
+    FROM unnest(keys) WITH ORDINALITY AS one (key, place),
+         LATERAL (SELECT digest FROM row_debts WHERE key = one.key LIMIT 1) AS owed_row;
+    DELETE FROM row_debts WHERE key = ANY (keys);
+    PERFORM audit_row_decision(
+        skip, int4multirange(int4range(0, cardinality(keys))), person, stated_reason,
+        CASE WHEN of_job IS NULL THEN 'missed' ELSE 'owed' END, of_job
+    );
 END $$;
 COMMENT ON FUNCTION write_off IS
-    'Writes off these owed rows of a ledger. They move to a new skip, so that no later file takes them.';
+    'Writes off these owed rows of a ledger. They move to a new skip, so that no later file takes them. `of_job` is '
+    'the job that is given up, or null for missed rows.';
 
 CREATE FUNCTION hold_rows_of(of_job uuid, puts_on_hold boolean) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -114,7 +107,7 @@ BEGIN
             WHERE id = batch.id AND decision = 'written_off' AND selected IS NULL;
             CONTINUE;
         ELSIF decision = 'written_off' THEN
-            PERFORM write_off(batch.record_id, keys, person, stated_reason);
+            PERFORM write_off(batch.record_id, keys, person, stated_reason, of_job);
         ELSE
             UPDATE row_debts SET why = CASE decision WHEN 'held' THEN 'held' ELSE 'due' END WHERE key = ANY (keys);
             PERFORM note_rows_made_due(batch.record_id) WHERE decision = 'owed';

@@ -54,9 +54,10 @@ BEGIN
     IF keys IS NULL THEN
         RETURN 0;
     ELSIF to_send THEN
+        PERFORM audit_sending_of_owed_rows(of_ledger, keys, person, stated_reason);
         PERFORM make_due(keys), withdraw_rows(absent);
     ELSE
-        PERFORM write_off(of_ledger, keys, person, stated_reason);
+        PERFORM write_off(of_ledger, keys, person, stated_reason, NULL);
     END IF;
     RETURN cardinality(keys);
 END $$;

@@ -24,6 +24,7 @@ BEGIN
     DELETE FROM row_debts AS owed_row USING batches_delivering_owed_rows(of_ledger)
     WHERE key = ANY (keys) AND carried_by + 0 = payer AND owed_row.position <@ arrived;
     DELETE FROM changed_rows WHERE key = ANY (keys);
+    PERFORM audit_sending_of_owed_rows(of_ledger, keys, person, why) WHERE NOT installation_in_recovery_mode();
     PERFORM make_due(keys);
     -- Under send = "all", the ledger filters nothing and tracks no owed rows, so only an earlier watermark makes the
     -- query return the rows again.
@@ -66,10 +67,9 @@ BEGIN
     FROM (
         SELECT batch_id, range_agg(int4range(position, position + 1)) AS positions FROM marked GROUP BY batch_id
     ) AS holder;
-    -- Add the decision to the audit log, from which hosts copy it to their journals. The last argument says that the
-    -- rows are sent again, and not written off. In recovery mode, the decision is being restored from a journal, which
-    -- already has it.
-    PERFORM audit_row_decision(holder, positions, person, why, true)
+    -- Add the decision to the audit log, from which hosts copy it to their journals. In recovery mode, the decision is
+    -- being restored from a journal, which already has it.
+    PERFORM audit_row_decision(holder, positions, person, why, NULL, (SELECT job_id FROM row_batches WHERE id = holder))
     FROM unnest(holders, holder_positions) AS one (holder, positions)
     WHERE NOT installation_in_recovery_mode();
     -- `was_passed` makes the guard at cutoff 2 check the rows of these batches, so that a waiting file which has one of

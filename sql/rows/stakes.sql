@@ -115,7 +115,7 @@ GRANT EXECUTE ON FUNCTION has_decided_rows TO waybill_api;
 CREATE FUNCTION note_refusals_written_off(of_job uuid, is_refused_whole boolean, person text, why text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    PERFORM audit_row_decision(batch_id, range_agg(int4range(position, position + 1)), person, why)
+    PERFORM audit_row_decision(batch_id, range_agg(int4range(position, position + 1)), person, why, 'refused', of_job)
     FROM refused_entries(of_job, is_refused_whole)
     GROUP BY batch_id;
 END $$;
@@ -142,7 +142,8 @@ BEGIN
     ORDER BY id FOR NO KEY UPDATE;
     PERFORM pg_advisory_xact_lock(hashtextextended(of_job::text, 71));
     FOR refused IN
-        SELECT batch_id, array_agg(key) AS keys, array_agg(digest) AS digests, count(*)::integer
+        SELECT batch_id, array_agg(key) AS keys, array_agg(digest) AS digests, array_agg(position) AS positions,
+               count(*)::integer
         FROM refused_entries(of_job, is_refused_whole)
         WHERE (key IN (SELECT unnest(selected))) IS TRUE
         GROUP BY batch_id
@@ -161,7 +162,13 @@ BEGIN
         INSERT INTO row_entries (key, digest, batch_id, position)
         SELECT key, digest, skip, place - 1
         FROM unnest(refused.keys, refused.digests) WITH ORDINALITY AS one (key, digest, place);
-        PERFORM audit_row_decision(skip, int4multirange(int4range(0, refused.count)), person, why);
+        INSERT INTO row_amounts (batch_id, position, key, amount, currency)
+        SELECT skip, place - 1, key, amount, currency
+        FROM unnest(refused.positions) WITH ORDINALITY AS one (in_file, place),
+             LATERAL (
+                 SELECT * FROM row_amounts WHERE batch_id = refused.batch_id AND position = in_file LIMIT 1
+             ) AS sent;
+        PERFORM audit_row_decision(skip, int4multirange(int4range(0, refused.count)), person, why, 'refused', of_job);
         written_off := written_off + refused.count;
     END LOOP;
     RETURN written_off;

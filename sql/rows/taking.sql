@@ -540,7 +540,7 @@ BEGIN
     PERFORM report_stuck_owed_rows(this_batch.record_id);
     -- A skip is a person's decision, so it goes into the audit log.
     PERFORM audit_row_decision(
-        of_batch, int4multirange(int4range(0, rows_offered)), this_batch.decided_by, this_batch.reason
+        of_batch, int4multirange(int4range(0, rows_offered)), this_batch.decided_by, this_batch.reason, 'skipped', NULL
     )
     WHERE this_batch.kind = 'skip';
     RETURN this_batch.id IS NOT NULL;

@@ -59,6 +59,7 @@ def owed_rows(partner: Partner) -> Iterator[str]:
     keys = partner.add()
     decide("row", "skip", name, "--keys", key_file(keys[::2]))
     decide("row", "skip", name)
+    waybill("audit", "--action", "decisions", "--target", name)
 
     yield "the rows of a file are released"
     decide("row", "resend", "--job", second)

@@ -152,7 +152,8 @@ export async function phoneCall(page) {
   assert.doesNotMatch(answer, /(is|was) canceled/i);
   await becomes(page, 'Closed');
   await follow(page, 'Audit');
-  await page.getByRole('row', { name: /admin settle the outcome PO-4711 harbor Their clerk.* settled/ }).waitFor();
+  await page.getByRole('row', { name: /admin Settlement PO-4711 harbor .*Their clerk/ }).waitFor();
+  await page.goto('/audit?action=all');
   await page.getByRole('row', { name: /admin cancel job PO-4712 harbor Ordered twice stop requested/ }).waitFor();
   await page.goto('/audit?q=PO-4711');
   await sees(page, DECIDED.Reason);
@@ -182,6 +183,38 @@ export async function approval(page) {
   assert.equal(await page.getByRole('dialog').locator('.checksum').textContent(), checksum);
   await confirm(page, { Reason: 'The totals agree' }, new RegExp(`^Done.*${checksum}`));
   await becomes(page, 'Delivered');
+}
+
+export async function correctedFile(page) {
+  await page.goto('/jobs/a');
+  const card = page.getByRole('region', { name: 'Approval' });
+  await sees(card, /To be paid from DE89370400440532013000 on/);
+  await sees(card.getByRole('row', { name: /^Changed/ }), /10 → 25/);
+  await fitsEachScreen(page, 'corrected-file');
+  const warnings = async (within) => (await within.innerText()).split('too little').length - 1;
+  assert.equal(await warnings(page.getByRole('main')), 1);
+  await page.setViewportSize({ width: 390, height: 660 });
+  for (const table of await card.getByRole('group').all())
+    assert(await table.evaluate((one) => one.scrollWidth <= one.clientWidth), 'a phone shows whole names');
+  await press(page, 'Approve…');
+  assert.equal(await warnings(page.getByRole('dialog')), 1);
+}
+
+export async function auditor(page) {
+  await follow(page, 'Audit');
+  await sees(page, 'Retry or resend of rows');
+  await fitsEachScreen(page, 'decisions');
+  await page.getByRole('combobox', { name: 'Show' }).selectOption('Write-offs');
+  await page.getByRole('combobox', { name: 'Month' }).selectOption({ index: 1 });
+  await press(page, 'Filter');
+  await sees(page, 'Total: 8 rows, 9,359 EUR');
+  await fitsEachScreen(page, 'write-offs');
+  assert.equal((await download(page)).match(/"Write-off",\d,\d+,"EUR",0\r\n/g).length, 6);
+  for (const action of ['decisions', 'all']) {
+    await page.goto(`/audit?action=${action}`);
+    const links = await page.locator('tbody a:not([href^="/rows?"])').evaluateAll((all) => all.map((link) => link.href));
+    for (const link of new Set(links)) assert.equal((await page.request.get(link)).status(), 200, link);
+  }
 }
 
 /** The person who asks for the resend cannot approve it. The token of the one who can is in `approver.token`. */
@@ -221,7 +254,7 @@ export async function cancellations(page) {
   await post(page, `/jobs/${unseen.job}/cancellations`, {});
   await page.waitForTimeout(3000);
   await act(page, 'Start now', {}, /^Not possible/);
-  await follow(page, 'Audit');
+  await page.goto('/audit?action=all');
   assert((await download(page)).includes(`"'${HOSTILE}"`));
 
   const leaving = await post(page, '/jobs', { destination: 'acme', delivery_key: 'leaving' });

@@ -25,7 +25,7 @@ pub struct TimeRange {
 /// The bounds of a range as they were typed.
 #[derive(Debug, Default)]
 pub struct TypedRange {
-    /// One whole day.
+    /// One whole day, or a calendar month such as `2026-12`.
     pub on: Option<String>,
     pub since: Option<String>,
     pub before: Option<String>,
@@ -36,14 +36,20 @@ impl TypedRange {
     pub fn read(&self, zone: &Zone, now: OffsetDateTime) -> Result<TimeRange, String> {
         if let Some(text) = &self.on {
             if self.since.is_some() || self.before.is_some() {
-                return Err("`on` selects one whole day, so it cannot be combined with `since` or `before`".to_owned());
+                return Err(
+                    "`on` selects a whole day or month, so it cannot be combined with `since` or `before`".to_owned()
+                );
             }
             let wrong = || format!("{text:?} is not a valid day; use today, yesterday, tuesday or 2026-12-24");
-            let first = day(text, zone, now).ok_or_else(wrong)?;
+            let month = format!("{text}-01").parse::<Date>().ok().filter(|_| text.len() == "2026-12".len());
+            let (first, length) = match month {
+                Some(first) => (first, 1.month()),
+                None => (day(text, zone, now).ok_or_else(wrong)?, 1.day()),
+            };
             let since = start_of(first, zone).ok_or_else(wrong)?;
             return Ok(TimeRange {
                 since: Some(since),
-                before: first.tomorrow().ok().and_then(|next| start_of(next, zone)),
+                before: first.checked_add(length).ok().and_then(|next| start_of(next, zone)),
             });
         }
         let read = |text: &Option<String>| text.as_ref().map(|text| moment(text, zone, now)).transpose();
@@ -65,14 +71,16 @@ impl TypedRange {
 impl TimeRange {
     /// Such as `on Tuesday 22 December 2026 (Europe/Berlin)`. `None` if both ends are open.
     pub fn in_words(self, zone: &Zone) -> Option<String> {
-        let is_one_day = |since: OffsetDateTime| {
-            let date = zone.at(since).date();
-            start_of(date, zone) == self.since
-                && date.tomorrow().ok().and_then(|next| start_of(next, zone)) == self.before
+        let spans = |since: OffsetDateTime, first: Date, length: jiff::Span| {
+            start_of(first, zone) == Some(since)
+                && first.checked_add(length).ok().and_then(|next| start_of(next, zone)) == self.before
         };
+        let is_one_day = |since| spans(since, zone.at(since).date(), 1.day());
+        let is_one_month = |since| spans(since, zone.at(since).date().first_of_month(), 1.month());
         let range = match (self.since, self.before) {
             (None, None) => return None,
             (Some(since), Some(_)) if is_one_day(since) => format!("on {}", zone.at(since).strftime("%A %-d %B %Y")),
+            (Some(since), Some(_)) if is_one_month(since) => format!("in {}", zone.at(since).strftime("%B %Y")),
             (Some(since), Some(before)) => {
                 format!("since {} and before {}", spelled(since, zone), spelled(before, zone))
             }
@@ -81,6 +89,12 @@ impl TimeRange {
         };
         Some(format!("{range} ({})", zone.name()))
     }
+}
+
+/// The present month and those before it, each as `on` takes it and as people read it.
+pub fn last_months(zone: &Zone, now: OffsetDateTime) -> impl Iterator<Item = (String, String)> {
+    let firsts = zone.at(now).date().first_of_month().series(-1.month());
+    firsts.map(|first| (first.strftime("%Y-%m").to_string(), first.strftime("%B %Y").to_string()))
 }
 
 /// True of a word that names a day, such as `today` or `tuesday`.

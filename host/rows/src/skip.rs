@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use time::OffsetDateTime;
 use tokio::sync::Mutex;
 use uuid::Uuid;
-use waybill_plugin::{Destination, FilteredQuery, RowFilter, RowOffer, RowTaker};
+use waybill_plugin::{Amounts, Destination, FilteredQuery, RowFilter, RowOffer, RowTaker};
 use waybill_rules::answers::identifiers::with_hyphens;
 use waybill_rules::zone::Zone;
 use waybill_source::{Origin, RowSecret, SourceError};
@@ -20,7 +20,7 @@ use waybill_store::{Pool, StoreError};
 use waybill_telemetry::log::error_chain;
 
 use crate::asked::asked;
-use crate::taken::{RowsError, open, wait_after};
+use crate::taken::{RowsError, note_amounts, open, wait_after};
 
 /// Named keys that the query did not return are recorded in chunks of this size.
 const CHUNK_KEYS: usize = 8192;
@@ -184,7 +184,7 @@ impl Skip<'_> {
             decisions::doubt(pool, *record).await?;
         }
         for keys in not_returned.chunks(CHUNK_KEYS) {
-            recorder.record(keys, &[]).await?;
+            recorder.record(keys, &[], Amounts::default()).await?;
         }
         let counts = recorder.counts.lock().await.clone();
         let is_whole =
@@ -219,10 +219,14 @@ struct Recorder {
 impl Recorder {
     async fn record_named(&self, offer: &RowOffer, unseen: &mut NamedKeys) -> Result<(), RowsError> {
         let (mut named, mut similar) = (Vec::new(), Vec::new());
-        for (row, key_values) in offer.keys.iter().copied().zip(offer.digests.iter().copied()).zip(offer.words()) {
+        let (offered, mut amounts) = (offer.amounts(), Amounts::default());
+        let rows = offer.keys.iter().copied().zip(offer.digests.iter().copied());
+        for (place, (row, key_values)) in rows.zip(offer.words()).enumerate() {
             let key_values: Vec<_> = key_values.into_iter().collect();
             if unseen.remove(&row.0).or_else(|| unseen.remove(&self.without_hyphens(&key_values)?)).is_some() {
                 named.push(row);
+                amounts.values.extend(offered.values.get(place));
+                amounts.currencies.extend(offered.currencies.get(place));
             } else if let Some(loose) = self.spellings.get(&loose_spelling(&self.secret, key_values)) {
                 similar.push((row, *loose));
             }
@@ -234,7 +238,7 @@ impl Recorder {
             found.extend(spellings.into_iter().zip(unsent).filter_map(|(loose, is_unsent)| is_unsent.then_some(loose)));
         }
         let (keys, digests): (Vec<_>, Vec<_>) = named.into_iter().unzip();
-        if keys.is_empty() { Ok(()) } else { self.record(&keys, &digests).await }
+        if keys.is_empty() { Ok(()) } else { self.record(&keys, &digests, amounts).await }
     }
 
     /// The digest of a key as a bank quotes it, if it has a UUID.
@@ -246,7 +250,7 @@ impl Recorder {
     }
 
     /// Without `digests`, the rows' values are not known.
-    async fn record(&self, keys: &[Uuid], digests: &[i64]) -> Result<(), RowsError> {
+    async fn record(&self, keys: &[Uuid], digests: &[i64], amounts: Amounts<'_>) -> Result<(), RowsError> {
         let mut counts = self.counts.lock().await;
         let mut recorded = 0;
         if self.reads_status {
@@ -257,7 +261,9 @@ impl Recorder {
         }
         if let Some(batch) = self.batch {
             let taken = rows::take(&self.pool, batch, counts.offered, keys, digests, &[], &[]).await?;
-            recorded = taken.ok_or(RowsError::Lost)?.len() as u64;
+            let taken = taken.ok_or(RowsError::Lost)?;
+            note_amounts(&self.pool, batch, counts.offered, keys, amounts, &taken).await?;
+            recorded = taken.len() as u64;
         }
         counts.recorded += recorded;
         counts.offered += u32::try_from(keys.len()).unwrap_or_default();
@@ -278,7 +284,7 @@ impl RowTaker for Recorder {
             let recorded = if let Some(unseen) = &self.unseen {
                 self.record_named(offer, &mut *unseen.lock().await).await
             } else {
-                self.record(&offer.keys, &offer.digests).await
+                self.record(&offer.keys, &offer.digests, offer.amounts()).await
             };
             recorded.map(|()| Vec::new()).map_err(|error| error_chain(&error))
         })

@@ -10,7 +10,9 @@ use futures::future::BoxFuture;
 use serde_json::Value;
 use tokio::sync::Mutex;
 use uuid::Uuid;
-use waybill_plugin::{BadRow, Destination, FilteredQuery, OutgoingFile, QueryStage, RowFilter, RowOffer, RowTaker};
+use waybill_plugin::{
+    Amounts, BadRow, Destination, FilteredQuery, OutgoingFile, QueryStage, RowFilter, RowOffer, RowTaker,
+};
 use waybill_rules::zone::Zone;
 use waybill_source::{Origin, RowSecret};
 use waybill_spool::Spool;
@@ -234,6 +236,25 @@ pub(crate) async fn name_rows(
     balance::name_rows(pool, batch, &names).await
 }
 
+/// Records the amounts of the rows that a batch has taken. `keys` and `amounts` begin at the position `first`.
+pub(crate) async fn note_amounts(
+    pool: &Pool,
+    batch: i64,
+    first: u32,
+    keys: &[Uuid],
+    mut amounts: Amounts<'_>,
+    taken: &[u32],
+) -> Result<(), StoreError> {
+    if amounts.values.is_empty() || taken.is_empty() {
+        return Ok(());
+    }
+    let positions: HashSet<_> = taken.iter().collect();
+    for (amount, position) in amounts.values.iter_mut().zip(first..) {
+        amount.take_if(|_| !positions.contains(&position));
+    }
+    rows::note_amounts(pool, batch, first, keys, &amounts.values, &amounts.currencies).await
+}
+
 /// Records the values by which people can find the rows at these positions, or else all offered rows.
 pub(crate) async fn note_search_terms(
     pool: &Pool,
@@ -327,15 +348,7 @@ impl StoredBatch {
         if let Some(latest) = latest.filter(|time| !time.is_empty()) {
             rows::note_latest_creation(&self.pool, self.id, latest).await?;
         }
-        let mut amounts = offer.amounts();
-        if !amounts.values.is_empty() && !taken.is_empty() {
-            let positions: HashSet<_> = taken.iter().collect();
-            for (amount, position) in amounts.values.iter_mut().zip(offer.first..) {
-                amount.take_if(|_| !positions.contains(&position));
-            }
-            rows::note_amounts(&self.pool, self.id, offer.first, &offer.keys, &amounts.values, &amounts.currencies)
-                .await?;
-        }
+        note_amounts(&self.pool, self.id, offer.first, &offer.keys, offer.amounts(), &taken).await?;
         Ok(taken)
     }
 }

@@ -2,8 +2,8 @@
 
 use waybill_api::requests::audit::ExportAudit;
 use waybill_api::requests::fields::Limit;
+use waybill_operations::audit;
 use waybill_operations::words::bounded;
-use waybill_operations::{audit, csv};
 
 use crate::cli::arguments::{By, Tenant, TimeZone};
 use crate::cli::backend::Backend;
@@ -16,7 +16,7 @@ const LISTS_CHANGES: [&str; 3] = ["destination.register", "destination.change", 
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Examples:\n  waybill audit --target acme --limit 10\n  waybill audit --by ada@example.com --on tuesday\n  \
-waybill audit --action job.reconcile --since 2026-01-01 --csv --as ada@example.com > settlements.csv"
+waybill audit --action write_off --on 2026-12 --csv --as ada@example.com > write-offs.csv"
 )]
 pub(super) struct Audit {
     /// Only entries about this: a delivery key, a job's full id, or a partner or destination with all its jobs.
@@ -25,10 +25,10 @@ pub(super) struct Audit {
     /// Only entries of the person or token with exactly this name.
     #[arg(long = "by", value_name = "WHO")]
     actor: Option<String>,
-    /// Only entries of this action, such as job.reconcile.
+    /// Only entries of this action, such as job.reconcile. Use decisions for what people decided, or one kind such as approval or write_off.
     #[arg(long)]
     action: Option<String>,
-    /// Only entries of this day: today, tuesday or 2026-12-24.
+    /// Only entries of this day or month: today, tuesday, 2026-12-24 or 2026-12.
     #[arg(long, value_name = "DAY", conflicts_with_all = ["since", "before"])]
     on: Option<String>,
     /// Only entries from this time on: a day, 2h, or 2026-12-24T06:00.
@@ -60,9 +60,7 @@ impl Audit {
         if self.csv {
             let export = backend.ask(&Tenant::NONE, Some(&self.by), wanted).await?;
             output.notice(export.understood.as_deref().unwrap_or("All entries."));
-            let rows =
-                export.items.iter().map(|entry| audit::row(entry, zone).iter().map(|text| csv::field(text)).collect());
-            output::file(&csv::document(&audit::COLUMNS, rows))?;
+            output::file(&audit::as_csv(&export.items, zone))?;
             return Ok(Ended::Done);
         }
         let page = backend.ask(&Tenant::NONE, None, wanted.page(Limit(self.limit), self.cursor)).await?;
@@ -84,9 +82,12 @@ impl Audit {
                 .into_iter()
                 .map(|(label, words)| format!("    {label}: {}\n", bounded(words, 500)));
             let time = zone.at(entry.recorded_at.0).strftime("%F %T %Z").to_string();
+            let origin = if entry.origin.is_empty() { String::new() } else { format!(" from {}", entry.origin) };
+            let figures = entry.rows.map(|rows| format!(" ({})", audit::figures(rows.unsigned_abs(), &entry.sums)));
             let head = format!(
-                "{time}  {name}{} {target}: {outcome}\n    by {actor} from {}{reason}\n",
-                entry.action, entry.origin
+                "{time}  {name}{} {target}: {outcome}{}\n    by {actor}{origin}{reason}\n",
+                entry.action,
+                figures.unwrap_or_default()
             );
             stated.fold(head, |text, line| text + &line)
         });

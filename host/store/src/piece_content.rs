@@ -19,7 +19,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
-pub(crate) const MASK: &str = "***";
+pub const MASK: &str = "***";
 /// A shorter value is masked only as part of a file name. In a sentence, it could not be told from a count or an
 /// ordinary word.
 const SHORTEST_IN_SENTENCES: usize = 4;
@@ -43,19 +43,31 @@ pub async fn masked_except_at<T>(tenants: Vec<Uuid>, request: impl Future<Output
     UNMASKED_TENANTS.scope(tenants, request).await
 }
 
+/// The tenants whose content the current request's caller may see. `None` if nothing is masked.
+pub(crate) fn unmasked_tenants() -> Option<Vec<Uuid>> {
+    UNMASKED_TENANTS.try_with(Vec::clone).ok()
+}
+
 pub(crate) fn is_masked_at(tenant: Uuid) -> bool {
     UNMASKED_TENANTS.try_with(|tenants| !tenants.contains(&tenant)).unwrap_or(false)
 }
 
 /// True if the job sends a piece, and the current request's caller may not see its amount.
 pub(crate) async fn is_amount_masked(pool: &Pool, job: Uuid) -> Result<bool, StoreError> {
+    is_sum_masked(pool, job, false).await
+}
+
+/// Like [`is_amount_masked`], but the sum of selected rows is content for any job. A caller could otherwise learn each
+/// amount by selecting one row at a time.
+pub(crate) async fn is_sum_masked(pool: &Pool, job: Uuid, is_selection: bool) -> Result<bool, StoreError> {
     if UNMASKED_TENANTS.try_with(|_| ()).is_err() {
         return Ok(false);
     }
     let query = sqlx::query_scalar!(
         "-- store::tenant_of_piece
-         SELECT tenant_id FROM export_jobs AS job WHERE id = $1 AND run_of(job) IS NOT NULL",
-        job
+         SELECT tenant_id FROM export_jobs AS job WHERE id = $1 AND ($2 OR run_of(job) IS NOT NULL)",
+        job,
+        is_selection
     );
     Ok(run!(pool, "tenant_of_piece", query.fetch_optional)?.is_some_and(is_masked_at))
 }
@@ -86,7 +98,7 @@ impl Masks {
         if ids.is_empty() {
             return Ok(Self(Vec::new()));
         }
-        let unmasked = UNMASKED_TENANTS.try_with(Vec::clone).unwrap_or_default();
+        let unmasked = unmasked_tenants().unwrap_or_default();
         let query = sqlx::query_as!(
             Mask,
             r#"-- store::piece_masks

@@ -52,7 +52,7 @@ pub async fn stakes(
         selected
     );
     let mut all = run!(pool, "rows_at_stake", query.fetch_all)?;
-    if !all.is_empty() && crate::piece_content::is_amount_masked(pool, job).await? {
+    if !all.is_empty() && crate::piece_content::is_sum_masked(pool, job, selected.is_some()).await? {
         for tally in &mut all {
             tally.total = None;
         }

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use waybill_operations::OperationError;
-use waybill_operations::audit::in_words;
+use waybill_operations::audit::{decisions_named, in_words};
 use waybill_operations::times::{self, TimeRange, TypedRange};
 use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Role;
@@ -23,9 +23,11 @@ pub struct ReadAudit {
     pub target: Option<String>,
     /// Only entries of the person or token with exactly this name.
     pub actor: Option<String>,
-    /// Only entries of this operation, such as `job.reconcile`.
+    /// Only entries of this operation, such as `job.reconcile`. With `decisions`, it lists people's decisions that have
+    /// taken effect, and with a value of `decision`, such as `write_off`, those of that kind. Only these lists have the
+    /// entries of decisions about rows, each for up to 16,384 rows.
     pub action: Option<String>,
-    /// Only entries of this day: `today`, `tuesday` or `2026-12-24`.
+    /// Only entries of this day or month: `today`, `tuesday`, `2026-12-24` or `2026-12`.
     pub on: Option<String>,
     /// Only entries from this time on: a day, `2h`, or `2026-12-24T06:00`.
     pub since: Option<String>,
@@ -98,17 +100,19 @@ impl ExportAudit {
     /// Returns the entries, and the filter in words.
     async fn read(self, context: &Context, after: Option<i64>, most: u16) -> Result<(Vec<AuditEntry>, Option<String>)> {
         let Self { target, actor, action, on, since, before, time_zone } = self;
+        let decisions = action.as_deref().and_then(decisions_named);
+        let action = action.filter(|_| decisions.is_none());
         if let Some(word) = action.as_ref().filter(|action| !action.contains('.')) {
             return Err(OperationError::invalid(format!(
-                "{word:?} is not a known action; use a name from the audit log, such as job.cancel or \
-                 destination.resume"
+                "{word:?} is not a known action; use decisions, a kind of decision such as write_off, or a name \
+                 from the audit log such as job.cancel"
             )));
         }
         let (zone, now) = (times::zone(time_zone)?, waybill_store::clock(&context.pool).await?);
         let TimeRange { since, before } =
             TypedRange { on, since, before }.read(&zone, now).map_err(OperationError::invalid)?;
         let tenants = context.caller.grants.tenants(ReadAudit::ROUTE.role);
-        let filter = AuditFilter { tenants, target, actor, action, since, before };
+        let filter = AuditFilter { tenants, target, actor, action, decisions, since, before };
         Ok((audit::list(&context.pool, &filter, after, most).await?, in_words(&filter, &zone)))
     }
 }

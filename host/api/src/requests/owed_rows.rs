@@ -10,7 +10,7 @@ use waybill_rules::access::AccessRole;
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::status::Role;
 use waybill_rules::verbs::Sum;
-use waybill_store::rows::owed::{self, LookedUpRow, OwedRow};
+use waybill_store::rows::owed::{self, LookedUpRow, OwedRow, WhyOwed};
 
 use super::fields::{Done, Words};
 use super::rows::{MOST_BODY_BYTES, time_for_query, with_queries};
@@ -152,7 +152,11 @@ impl Operation for ListOwedRows {
         let none = "No rows are waiting for a later file. Rows in unsettled files, and refused rows that have not been \
              retried, are shown with their jobs.";
         let rows = owed::list(&context.pool, destination, MOST_LISTED).await?;
-        Ok(Done::new("Listed", sentence.unwrap_or_else(|| none.to_owned()), OwedRows { rows }))
+        let mut sentence = sentence.unwrap_or_else(|| none.to_owned());
+        if rows.iter().any(|row| row.key.is_none() && row.why == WhyOwed::Unsure) {
+            sentence += " Some keys are not stored yet. `waybill partner balance` reads them from the source.";
+        }
+        Ok(Done::new("Listed", sentence, OwedRows { rows }))
     }
 }
 

@@ -5,10 +5,9 @@ use maud::{Markup, html};
 use serde_json::json;
 use waybill_api::requests::kept_files::PreviewKeptFile;
 use waybill_operations::jobs::JobSummary;
-use waybill_operations::jobs::kept::{Comparison, Previews, caption};
+use waybill_operations::jobs::kept::{Comparison, Previews, RowChangeKind, RowChanges, caption};
 use waybill_operations::row_words::money;
 use waybill_operations::words::{bounded, counted};
-use waybill_rules::keeping::RowTable;
 use waybill_store::rows::of_job::AmountSum;
 use waybill_store::statements::Figures;
 
@@ -20,7 +19,7 @@ use crate::widgets::text::{number, prose, recent};
 
 /// Asks for all rows that are kept.
 const ALL_ROWS: u16 = u16::MAX;
-/// With this many rows, the buttons are still on the first screen of a phone.
+/// More rows would push the buttons too far down on a phone.
 const FIRST_ROWS: usize = 5;
 
 /// It is empty unless the job's file waits for an approval.
@@ -44,9 +43,10 @@ async fn first_rows(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup> {
     let request =
         PreviewKeptFile { job: job.job.to_string(), file: None, lines: Some(1), rows: Some(ALL_ROWS), encoding: None };
     let previews = visit.ask(request).await?;
-    let with_amounts = previews.tables.iter().find(|table| amount_column(&previews, table).is_some());
-    let Some(table) = with_amounts.or(previews.tables.first()) else { return Ok(html! {}) };
-    let (amount, mut rows) = (amount_column(&previews, table), Vec::from_iter(&table.rows));
+    let with_amounts =
+        previews.tables.iter().find(|table| amount_column(&previews, &table.query, &table.columns).is_some());
+    let Some(table) = with_amounts.or(previews.tables.first()) else { return Ok(payment_terms(&previews)) };
+    let (amount, mut rows) = (amount_column(&previews, &table.query, &table.columns), Vec::from_iter(&table.rows));
     let which = match amount {
         _ if rows.len() as u64 == table.total && rows.len() <= FIRST_ROWS => String::new(),
         Some(column) if rows.len() as u64 == table.total => {
@@ -61,6 +61,8 @@ async fn first_rows(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup> {
     let all =
         Form::new::<PreviewKeptFile>("Show the rows", json!({ "job": job.job, "rows": ALL_ROWS })).sent_on_opening();
     Ok(html! {
+        (payment_terms(&previews))
+        @for one in &previews.changes { h2 { (one.caption()) } (changed_rows(&previews, one, FIRST_ROWS)) }
         div.heading { h2 { (title) } (all.button(visit)) }
         (row_table(&title, &table.columns, amount, rows.into_iter().take(FIRST_ROWS)))
     })
@@ -70,26 +72,61 @@ async fn first_rows(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup> {
 pub(crate) fn for_approver(visit: &Visit<'_>, previews: &Previews) -> Markup {
     html! {
         @if let Some(comparison) = &previews.comparison { (total(visit, comparison)) }
+        (payment_terms(previews))
+        @for one in &previews.changes { p { b { (one.caption()) } } (changed_rows(previews, one, one.rows.len())) }
         @for table in &previews.tables {
             p { b { (caption(table)) } }
-            (row_table(&caption(table), &table.columns, amount_column(previews, table), table.rows.iter()))
+            (row_table(&caption(table), &table.columns, amount_column(previews, &table.query, &table.columns), table.rows.iter()))
         }
     }
 }
 
-fn amount_column(previews: &Previews, table: &RowTable) -> Option<usize> {
-    let name = previews.amount_columns.get(&table.query)?;
-    table.columns.iter().position(|column| column == name)
+fn payment_terms(previews: &Previews) -> Markup {
+    let sentences = previews.payment_terms();
+    html! { @if !sentences.is_empty() { p.payment-terms { (sentences.join(" ")) } } }
 }
 
-/// The amount comes first, because a phone shows only the first columns.
+fn amount_column(previews: &Previews, query: &str, columns: &[String]) -> Option<usize> {
+    let name = previews.amount_columns.get(query)?;
+    columns.iter().position(|column| column == name)
+}
+
+/// The positions of the columns, with the amount first.
+fn column_order(columns: &[String], amount: Option<usize>) -> Vec<usize> {
+    amount.into_iter().chain((0..columns.len()).filter(|at| Some(*at) != amount)).collect()
+}
+
+fn changed_rows(previews: &Previews, changes: &RowChanges, most: usize) -> Markup {
+    let amount = amount_column(previews, &changes.query, &changes.columns);
+    let mut order = column_order(&changes.columns, amount);
+    // Columns with a change follow the amount, so that they are seen without scrolling.
+    let has_change = |name| changes.rows.iter().take(most).any(|row| row.earlier.contains_key(name));
+    order.sort_by_key(|at| Some(*at) != amount && !changes.columns.get(*at).is_some_and(has_change));
+    html! {
+        div.row-table tabindex="0" role="group" aria-label=(changes.caption()) { table {
+            thead { tr { th { "Change" } @for column in order.iter().filter_map(|at| changes.columns.get(*at)) { th { (column) } } } }
+            tbody { @for row in changes.rows.iter().take(most) { tr {
+                th scope="row" { (row.kind.word()) }
+                @for (column, value) in order.iter().filter_map(|at| changes.columns.get(*at).zip(row.values.get(*at))) {
+                    td { @match row.earlier.get(column) {
+                        Some(earlier) => { del { (earlier) } " → " ins { (value) } }
+                        None if row.kind == RowChangeKind::Removed => del { (value) },
+                        None => (value),
+                    } }
+                }
+            } } }
+        } }
+        @if let Some(limits) = changes.limits(most.min(changes.rows.len())) { small { (limits) } }
+    }
+}
+
 fn row_table<'a>(
     title: &str,
     columns: &[String],
     amount: Option<usize>,
     rows: impl Iterator<Item = &'a Vec<String>>,
 ) -> Markup {
-    let order: Vec<_> = amount.into_iter().chain((0..columns.len()).filter(|at| Some(*at) != amount)).collect();
+    let order = column_order(columns, amount);
     html! { div.row-table.amount-first[amount.is_some()] tabindex="0" role="group" aria-label=(title) { table {
         thead { tr { @for column in order.iter().filter_map(|at| columns.get(*at)) { th { (column) } } } }
         tbody { @for row in rows { tr { @for value in order.iter().filter_map(|at| row.get(*at)) { td { (value) } } } } }

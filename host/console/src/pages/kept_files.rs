@@ -64,8 +64,8 @@ pub(super) fn approval(
     };
     Form::new::<ApproveJob>("Approve", json!({ "job": job, "checksum": checksum }))
         .with(html! {
-            @if let Some(why) = files.last().and_then(|file| file.waits_because.as_ref()) { p.note.warn { (prose(visit, why)) } }
             @if let Some(comparison) = shown.comparison.as_ref().filter(|_| !files.is_empty()) { (super::approval::total(visit, comparison)) }
+            @else if let Some(why) = files.last().and_then(|file| file.waits_because.as_ref()) { p.note.warn { (prose(visit, why)) } }
             dl {
                 @for file in files { dt { "File" } dd { code { (file.name) } small { (file.size()) } } }
             }

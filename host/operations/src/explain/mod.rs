@@ -127,6 +127,9 @@ pub struct Story {
     /// What must be read with the headline, such as the cause of a failure.
     #[serde(default)]
     pub notes: Vec<String>,
+    /// What an approver should know about the file that awaits approval.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
     /// The latest decision of a person about the delivery.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_decision: Option<store::decisions::Decision>,

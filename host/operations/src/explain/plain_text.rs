@@ -14,7 +14,9 @@ impl Story {
     pub fn in_short(&self) -> String {
         let mut lines = vec![self.headline.clone()];
         let zone = Zone::try_from(self.time_zone.clone()).unwrap_or_default();
-        lines.extend(self.notes.iter().chain(&self.check_result).map(|note| with_times_in(note, &zone)));
+        lines.extend(
+            self.warning.iter().chain(&self.notes).chain(&self.check_result).map(|note| with_times_in(note, &zone)),
+        );
         if let Some(DeliveryReceipt { sentence, destination_name, delivery_key, .. }) = &self.receipt
             && *sentence == self.headline
         {

@@ -28,7 +28,19 @@ impl Story {
         let mut story = file_set::story(record);
         story.status = rows::notes(record, true).iter().fold(story.status, |text, note| text + " " + note);
         story.notes.extend(rows::notes(record, false));
+        story.separate_warning(record);
         pieces::tell_run(record, story)
+    }
+
+    /// The reason for the wait begins with the approver's warning, which the console shows above the button instead.
+    fn separate_warning(&mut self, record: &Record) {
+        let Record { job, conditions, .. } = record;
+        let is_shown = conditions::awaits_approval(job, conditions) && conditions.resends.is_none();
+        let Some(why) = conditions.file_to_approve().and_then(|kept| kept.waits_because.as_ref()) else { return };
+        if let Some(note) = self.notes.iter_mut().find(|note| is_shown && note.contains(why)) {
+            *note = note.replacen(&format!("{why} "), "", 1);
+            self.warning = Some(why.clone());
+        }
     }
 
     pub(super) fn of_own_file(record: &Record) -> Self {
@@ -48,6 +60,7 @@ impl Story {
             job: job.id.to_string(),
             headline,
             notes,
+            warning: None,
             last_decision: None,
             check_result: None,
             time_zone: record.zone.name().to_owned(),

@@ -56,8 +56,11 @@ pub struct Preview {
     pub serial: Option<i64>,
     /// The parameters with which the file was built.
     pub scope: BTreeMap<String, String>,
-    /// How many rows were left out, because another file has them or a person has skipped them. Null without a `row_key`.
+    /// How many rows were left out, for example because another file has them. Null without a `row_key`.
     pub withheld_rows: Option<u64>,
+    /// How many of those were left out because they are invalid.
+    #[serde(default)]
+    pub invalid_rows: u64,
     /// Why the destination's jobs wait until a person confirms its ledger.
     pub rows_wait: Option<RowsWait>,
     /// The bundle's `row_key` or `send` is not active yet, so a job may take other rows.
@@ -116,7 +119,15 @@ impl Preview {
         } else {
             "Content that is not text is not shown."
         });
-        let withheld = self.withheld_rows.filter(|rows| *rows > 0).map(|rows| {
+        let invalid = (self.invalid_rows > 0).then(|| {
+            format!(
+                "Like a real job, this preview omits {}, on which the builder fails. After a job has run, `waybill row \
+                 owed` says what is wrong.",
+                counted(self.invalid_rows, "invalid row")
+            )
+        });
+        let others = self.withheld_rows.map(|rows| rows.saturating_sub(self.invalid_rows));
+        let withheld = others.filter(|rows| *rows > 0).map(|rows| {
             format!(
                 "Like a real job, this preview omits {} that the query returns, such as rows that were already sent.",
                 counted(rows, "row")
@@ -125,7 +136,12 @@ impl Preview {
         let other_rules = (self.has_other_row_rules)
             .then_some("These `row_key` and `send` settings are not active yet, so a job may select different rows.");
         let fixed = [other_rules, self.rows_wait.map(RowsWait::sentence), wrapped, binary];
-        run.into_iter().chain(set).chain(withheld).chain(fixed.into_iter().flatten().map(str::to_owned)).collect()
+        run.into_iter()
+            .chain(set)
+            .chain(invalid)
+            .chain(withheld)
+            .chain(fixed.into_iter().flatten().map(str::to_owned))
+            .collect()
     }
 
     pub fn in_words(&self) -> String {
@@ -224,9 +240,10 @@ pub async fn preview(
         }
     });
     let built = bounded("the file was not built", building).await?.map_err(|error| not_built(&error, own_limit))?;
-    let withheld_rows = filter.map(|filter| {
-        version.rows.queries.keys().map(|name| filter.progress(name)).map(|one| u64::from(one.read - one.taken)).sum()
-    });
+    let progress =
+        filter.map(|filter| version.rows.queries.keys().map(|name| filter.progress(name)).collect::<Vec<_>>());
+    let withheld_rows = progress.as_ref().map(|all| all.iter().map(|one| u64::from(one.read - one.taken)).sum());
+    let invalid_rows = progress.iter().flatten().map(|one| u64::from(one.invalid)).sum();
 
     if built.single.is_none() && built.members.is_empty() {
         return Err(OperationError::conflict(
@@ -265,6 +282,7 @@ pub async fn preview(
         serial: trial.serial,
         scope: trial.scope,
         withheld_rows,
+        invalid_rows,
         rows_wait,
         has_other_row_rules,
     })

@@ -7,6 +7,7 @@ use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::verbs::Plan;
 use waybill_store::Pool;
+use waybill_store::rows::decisions;
 use waybill_store::rows::records::Record;
 
 use super::keys::{self, Key, SPELLING};
@@ -111,9 +112,16 @@ impl Selection {
             );
             return refuse("NoSuchRow", text);
         }
-        match keys_of(|count| count == 0).as_slice() {
-            [] => refuse("NoSuchRow", format!("{limits} That excludes {}.", counted(others as u64, "selected row"))),
-            named => refuse("NoSuchRow", format!("{limits} That excludes {}.", keys::quoted(named))),
-        }
+        let excluded = match keys_of(|count| count == 0).as_slice() {
+            [] => counted(others as u64, "selected row"),
+            named => keys::quoted(named),
+        };
+        let uncovered: Vec<_> = self.ids().into_iter().filter(|id| !covered.contains(id)).collect();
+        let advice = if decisions::rows_awaiting_decision(pool, &uncovered).await?.is_empty() {
+            ""
+        } else {
+            " To send a row that is on hold, was missed or is in doubt after a restore, use `waybill row resend`."
+        };
+        refuse("NoSuchRow", format!("{limits} That excludes {excluded}.{advice}"))
     }
 }

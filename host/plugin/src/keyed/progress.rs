@@ -21,6 +21,8 @@ pub struct QueryProgress {
     pub has_own_start: bool,
     pub read: u32,
     pub taken: u32,
+    /// The rows that were taken at first, and then left out because the builder fails on them.
+    pub invalid: u32,
     pub(super) limit: Option<u64>,
     /// One bit for each row of the result.
     bits: Vec<u64>,
@@ -58,6 +60,7 @@ impl QueryProgress {
         if let Some(word) = self.bits.get_mut(position as usize / 64) {
             *word &= !(1 << (position % 64));
             self.taken -= 1;
+            self.invalid += 1;
         }
     }
 

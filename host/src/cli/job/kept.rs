@@ -2,7 +2,7 @@
 
 use waybill_api::Operation;
 use waybill_api::requests::kept_files::{ListKeptFiles, PreviewKeptFile};
-use waybill_operations::jobs::kept::{Comparison, FilePreview, KeptFileSummary, caption};
+use waybill_operations::jobs::kept::{Comparison, FilePreview, KeptFileSummary, RowChange, RowChanges, caption};
 use waybill_operations::row_words::sums_and_rows;
 use waybill_operations::words::{bounded, counted};
 use waybill_rules::keeping::RowTable;
@@ -68,7 +68,9 @@ impl Preview {
 pub(super) fn in_words(previews: &<PreviewKeptFile as Operation>::Answer) -> String {
     let more = (previews.left_out > 0)
         .then(|| format!("The set has {}. Name one with --file.", counted(previews.left_out as u64, "more file")));
-    let for_approver = previews.comparison.iter().filter_map(compared).chain(previews.tables.iter().map(table));
+    let terms = Some(previews.payment_terms().join("\n")).filter(|terms| !terms.is_empty());
+    let tables = previews.changes.iter().map(changes).chain(previews.tables.iter().map(table));
+    let for_approver = previews.comparison.iter().filter_map(compared).chain(terms).chain(tables);
     for_approver.chain(previews.files.iter().map(first_lines)).chain(more).collect::<Vec<_>>().join("\n\n")
 }
 
@@ -82,15 +84,33 @@ fn compared(comparison: &Comparison) -> Option<String> {
     (comparison.total.is_some() || comparison.is_unusual).then(|| lines.join("\n"))
 }
 
-/// No line is wrapped, so that each row can be searched for.
 fn table(rows: &RowTable) -> String {
-    let cells = |values: &Vec<String>| values.iter().map(|value| bounded(value, 201)).collect::<Vec<_>>();
+    grid(&caption(rows), &rows.columns, &rows.rows)
+}
+
+fn changes(changes: &RowChanges) -> String {
+    let line = |row: &RowChange| {
+        let cell = |(column, value): (&String, &String)| match row.earlier.get(column) {
+            Some(earlier) => format!("{earlier} → {value}"),
+            None => value.clone(),
+        };
+        [row.kind.word().to_owned()].into_iter().chain(changes.columns.iter().zip(&row.values).map(cell)).collect()
+    };
+    let columns: Vec<_> = [String::new()].into_iter().chain(changes.columns.clone()).collect();
+    let text = grid(&changes.caption(), &columns, &changes.rows.iter().map(line).collect::<Vec<_>>());
+    changes.limits(changes.rows.len()).into_iter().fold(text, |text, limits| format!("{text}\n{limits}"))
+}
+
+/// No line is wrapped, so that each row can be searched for.
+fn grid(title: &str, columns: &[String], rows: &[Vec<String>]) -> String {
+    // A changed cell has two values of up to 201 characters.
+    let cells = |values: &[String]| values.iter().map(|value| bounded(value, 405)).collect::<Vec<_>>();
     let mut table = comfy_table::Table::new();
     table
         .load_style(comfy_table::presets::NOTHING)
-        .set_header(cells(&rows.columns))
-        .add_rows(rows.rows.iter().map(cells));
-    format!("{}:\n{}", caption(rows), table.trim_fmt())
+        .set_header(cells(columns))
+        .add_rows(rows.iter().map(|row| cells(row)));
+    format!("{title}:\n{}", table.trim_fmt())
 }
 
 fn first_lines(file: &FilePreview) -> String {

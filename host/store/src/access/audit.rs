@@ -8,12 +8,14 @@ use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use time::OffsetDateTime;
 use uuid::Uuid;
+use waybill_rules::verbs::Sum;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::database::storable;
 use crate::database::timestamp::Timestamp;
+use crate::piece_content;
 
 #[derive(Debug, Clone)]
 pub struct NewEntry {
@@ -34,7 +36,7 @@ pub struct AuditEntry {
     pub actor: String,
     pub action: String,
     pub target: String,
-    /// The delivery key or the destination's name, if the target is the id of one.
+    /// The delivery key of `job`, or else the destination's name if the target is its id.
     pub target_name: Option<String>,
     /// The destination that the entry is about, or that of its job or answer.
     pub destination_name: Option<String>,
@@ -45,11 +47,74 @@ pub struct AuditEntry {
     #[serde(default)]
     #[schemars(with = "BTreeMap<String, String>")]
     pub stated: Json<BTreeMap<String, String>>,
-    /// The client's address and token, or the database role and its address.
+    /// The client's address and token, or the database role and its address. It is empty for a decision about rows.
     pub origin: String,
     /// `Done`, or the code of the response. Null while the request is under way, or if it was interrupted.
     pub outcome: Option<String>,
     pub request_id: Option<String>,
+    /// The job that the entry is about, or whose rows it is about.
+    pub job: Option<Uuid>,
+    /// Null unless the entry is a decision that has taken effect.
+    pub decision: Option<DecisionClass>,
+    /// How many rows the decision covers, if that is known.
+    pub rows: Option<i64>,
+    /// Their amounts, as far as they are known. For a piece or a decision about rows, `amount` is `***` unless the
+    /// caller has the role `downloader`.
+    #[serde(default)]
+    #[schemars(with = "Vec<Sum>")]
+    pub sums: Json<Vec<Sum>>,
+}
+
+/// What a person has decided.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema, sqlx::Type)]
+#[serde(rename_all = "snake_case")]
+#[sqlx(type_name = "text", rename_all = "snake_case")]
+pub enum DecisionClass {
+    Approval,
+    /// An approver has refused a file.
+    Refusal,
+    /// A file that was not delivered has got a new job.
+    Retry,
+    Resend,
+    /// Rows go into the next file, although they were sent, refused, missed or on hold.
+    RowsToSend,
+    /// Rows are written off or skipped.
+    WriteOff,
+    Settlement,
+    GiveUp,
+    Cancellation,
+    /// The entry's `action` says what it is.
+    Other,
+}
+
+impl DecisionClass {
+    pub const ALL: [Self; 10] = [
+        Self::Approval,
+        Self::Refusal,
+        Self::Retry,
+        Self::Resend,
+        Self::RowsToSend,
+        Self::WriteOff,
+        Self::Settlement,
+        Self::GiveUp,
+        Self::Cancellation,
+        Self::Other,
+    ];
+
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Approval => "approval",
+            Self::Refusal => "refusal",
+            Self::Retry => "retry",
+            Self::Resend => "resend",
+            Self::RowsToSend => "rows_to_send",
+            Self::WriteOff => "write_off",
+            Self::Settlement => "settlement",
+            Self::GiveUp => "give_up",
+            Self::Cancellation => "cancellation",
+            Self::Other => "other",
+        }
+    }
 }
 
 /// Records a request, with its outcome if that is known already.
@@ -57,7 +122,8 @@ pub async fn record(pool: &Pool, entry: &NewEntry, outcome: Option<&str>) -> Res
     record_with_statements(pool, entry, &BTreeMap::new(), outcome).await
 }
 
-/// Records a request like [`record`], with what the person stated besides the reason.
+/// Records a request like [`record`], with what the person stated besides the reason. A decision about a file that is
+/// about to be carried out also gets its rows and amounts.
 pub async fn record_with_statements(
     pool: &Pool,
     entry: &NewEntry,
@@ -68,7 +134,10 @@ pub async fn record_with_statements(
     let query = sqlx::query_scalar!(
         "-- store::record_audit
         INSERT INTO audit (tenant_id, actor, action, target, detail, origin, request_id, outcome)
-        VALUES ($1, $2, $3, left($4, 200), jsonb_build_object('reason', $5::text, 'stated', $9::jsonb), $6, $7, $8)
+        SELECT $1, $2, $3, left($4, 200),
+               jsonb_build_object('reason', $5::text, 'stated', $9::jsonb)
+                   || jsonb_strip_nulls(jsonb_build_object('figures', CASE WHEN $8::text IS NULL THEN figures_of_request($1, $3, $4) END)),
+               $6, $7, $8
         RETURNING id",
         entry.tenant,
         entry.actor,
@@ -113,6 +182,8 @@ pub struct AuditFilter {
     pub target: Option<String>,
     pub actor: Option<String>,
     pub action: Option<String>,
+    /// Lists these decisions in place of requests.
+    pub decisions: Option<Vec<DecisionClass>>,
     pub since: Option<OffsetDateTime>,
     pub before: Option<OffsetDateTime>,
 }
@@ -124,6 +195,9 @@ pub async fn list(
     after: Option<i64>,
     most: u16,
 ) -> Result<Vec<AuditEntry>, StoreError> {
+    let decisions: Option<Vec<_>> =
+        filter.decisions.as_ref().map(|all| all.iter().map(|one| one.as_str().to_owned()).collect());
+    let unmasked = piece_content::unmasked_tenants();
     let query = sqlx::query_file_as!(
         AuditEntry,
         "src/access/list_audit.sql",
@@ -134,7 +208,10 @@ pub async fn list(
         filter.actor,
         filter.action,
         filter.since,
-        filter.before
+        filter.before,
+        decisions.as_deref(),
+        unmasked.as_deref(),
+        piece_content::MASK
     );
     run!(pool, "list_audit", query.fetch_all)
 }

@@ -1,12 +1,12 @@
 -- store::list_audit
 -- Lists a page of the audit log, newest first. `list` in audit.rs binds the parameters. The filters decide which branch
--- of `page` runs, and each branch has its own index: for a partner with many jobs, a target, a person, an action, or no
--- filter.
+-- of `page` runs, and each branch has its own index: for decisions, a partner with many jobs, a target, a person, an
+-- action, or no filter.
 WITH previous AS (
     SELECT recorded_at, id FROM audit WHERE id >= $3 ORDER BY id LIMIT 1),
 matching AS NOT MATERIALIZED (
     SELECT id, recorded_at, target, actor, action FROM audit
-    WHERE origin IS NOT NULL
+    WHERE origin IS NOT NULL AND $9::text[] IS NULL
       AND ($1::uuid[] IS NULL OR tenant_id = ANY ($1))
       AND ($5::text IS NULL OR actor = $5)
       AND ($6::text IS NULL OR action = $6)
@@ -21,6 +21,19 @@ owned AS MATERIALIZED (
     SELECT id FROM answers WHERE destination_id = ANY (ARRAY(SELECT id FROM named))
     LIMIT 5000),
 page AS (
+    (SELECT id FROM audited_decisions(), LATERAL (SELECT CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target::uuid END) AS parsed (target_id)
+     WHERE $9 IS NOT NULL AND kind = ANY ($9)
+       AND ($1 IS NULL OR tenant_id = ANY ($1))
+       AND ($5 IS NULL OR actor = $5)
+       AND recorded_at >= coalesce($7, '-infinity')
+       AND recorded_at < coalesce($8, 'infinity')
+       AND (recorded_at, id) < (coalesce((SELECT recorded_at FROM previous), 'infinity'), coalesce($3, 0))
+       AND ($2 IS NULL OR $2 IN (target, job) OR target IN (SELECT name FROM named)
+            OR $2 = (SELECT delivery_key FROM export_jobs WHERE export_jobs.id = coalesce(job::uuid, target_id))
+            OR coalesce((SELECT destination_id FROM export_jobs WHERE export_jobs.id = target_id),
+                        (SELECT destination_id FROM answers WHERE answers.id = target_id), target_id) IN (SELECT id FROM named))
+     ORDER BY recorded_at DESC, id DESC LIMIT $4)
+    UNION ALL
     -- If a partner has 5,000 jobs and answers or more, scanning the newest entries is faster than looking up each one.
     (SELECT id FROM matching, LATERAL (SELECT CASE WHEN target ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' THEN target::uuid END) AS parsed (target_id)
      WHERE (SELECT count(*) = 5000 FROM owned)
@@ -50,8 +63,15 @@ shown AS (
     FROM audit WHERE id = ANY (ARRAY(TABLE page))
     ORDER BY recorded_at DESC, id DESC LIMIT $4)
 SELECT shown.id AS "id!", recorded_at AS "recorded_at!", tenant_id AS tenant, actor AS "actor!", action AS "action!", target AS "target!",
-       detail ->> 'reason' AS reason, origin AS "origin!", outcome, request_id,
-       coalesce((SELECT delivery_key FROM export_jobs WHERE id = target_id AND tenant_id = shown.tenant_id),
+       detail ->> 'reason' AS reason, coalesce(origin, '') AS "origin!", request_id,
+       CASE WHEN origin IS NULL THEN 'Done' ELSE outcome END AS outcome,
+       (SELECT kind FROM audited_decisions() WHERE id = shown.id) AS "decision: DecisionClass",
+       job.id AS "job?", (figures ->> 'rows')::bigint AS rows,
+       -- A piece is often a single row, and so is a decision about rows. Their amounts are content.
+       CASE WHEN (origin IS NULL OR job.is_piece) AND NOT coalesce(tenant_id = ANY ($10::uuid[]), $10 IS NULL)
+            THEN to_jsonb(ARRAY(SELECT one || jsonb_build_object('amount', $11::text) FROM jsonb_array_elements(figures -> 'sums') AS one))
+            ELSE coalesce(figures -> 'sums', '[]') END AS "sums!: Json<Vec<Sum>>",
+       coalesce(job.delivery_key,
                 (SELECT name FROM destinations WHERE id = target_id AND tenant_id = shown.tenant_id)) AS target_name,
        place.name AS "destination_name?", place.partner AS "partner?",
        -- Entries that earlier versions wrote lack the evidence, which the job's history has until it is purged.
@@ -63,6 +83,15 @@ SELECT shown.id AS "id!", recorded_at AS "recorded_at!", tenant_id AS tenant, ac
                     ORDER BY event.id LIMIT 1) END,
                 '{}') AS "stated!: Json<BTreeMap<String, String>>"
 FROM shown
+-- Versions before 0.7.0 stored no figures, but the ledger has the rows until they are purged.
+CROSS JOIN LATERAL (
+    SELECT coalesce(detail -> 'figures', CASE WHEN action IN ('write_off_rows', 'resend_rows') THEN nullif(
+        figures_of_entries((detail ->> 'batch')::bigint, (detail ->> 'positions')::int4multirange), '{"rows": 0, "sums": []}') END) AS figures
+    OFFSET 0) AS counted
+LEFT JOIN LATERAL (
+    SELECT id, delivery_key, run_of(one) IS NOT NULL AS is_piece FROM export_jobs AS one
+    WHERE id = coalesce(CASE WHEN origin IS NULL THEN (detail ->> 'job')::uuid END, target_id) AND tenant_id = shown.tenant_id
+    LIMIT 1) AS job ON true
 LEFT JOIN LATERAL (
     SELECT name, partner FROM destinations
     WHERE tenant_id = shown.tenant_id

@@ -12,6 +12,6 @@ pub use approve::{Approval, approve};
 pub use keep::{
     EarlierContent, FileOfLastSet, Keeping, KeptOutcome, StoredFile, files_of_last_set, keep, note_content,
 };
-pub use refuse::{compare_with_refused, refuse};
+pub use refuse::{RefusedJob, compare_with_refused, refuse, refused_before};
 pub use remove::{Removal, remove};
 pub use resend::{NewResend, ResendOutcome, create_resend};

@@ -29,3 +29,20 @@ pub async fn compare_with_refused(pool: &Pool, job: Uuid) -> Result<Vec<Comparis
     );
     Ok(run!(pool, "compare_with_refused_files", query.fetch_one)?.0)
 }
+
+/// A job whose file an approver has refused.
+pub struct RefusedJob {
+    pub id: Uuid,
+    pub delivery_key: String,
+}
+
+/// Lists the refused files that an approver of this job should know of. That of its own delivery comes first.
+pub async fn refused_before(pool: &Pool, job: Uuid) -> Result<Vec<RefusedJob>, StoreError> {
+    let query = sqlx::query_as!(
+        RefusedJob,
+        r#"-- store::refused_jobs_before
+           SELECT (job).id AS "id!", (job).delivery_key AS "delivery_key!" FROM refused_jobs_before($1) ORDER BY place"#,
+        job
+    );
+    run!(pool, "refused_jobs_before", query.fetch_all)
+}

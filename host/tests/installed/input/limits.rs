@@ -202,7 +202,7 @@ async fn the_limits_on_long_lists_are_enforced() -> anyhow::Result<()> {
             "psql $DB -c \"INSERT INTO audit (actor, action, target, origin) \
              SELECT 'rosa', 'job.create', 'many', 'test' FROM generate_series(1, {rows})\""
         ));
-        api.get("/audit?q=many&format=csv")
+        api.get("/audit?action=all&q=many&format=csv")
     };
     assert_eq!(record(20_000).is(200, &[]).text.lines().count(), 20_001);
     record(1).is(400, &["20,000 entries"]);

@@ -90,7 +90,7 @@ async fn waiting_is_quiet_and_lists_and_the_audit_say_when_why_and_what_they_und
     let evidence = api.get("/v1/audit?action=job.correct").at("/items/0/stated/evidence");
     let stated = [&format!("\"{evidence}\""), "last serial number: 4711"];
     api_host.run("waybill audit --by ada --csv").says(0, &stated);
-    api.get("/audit?actor=ada&format=csv").is(200, &stated);
+    api.get("/audit?action=all&actor=ada&format=csv").is(200, &stated);
     api.get("/audit?actor=ada").is(200, &["?actor=ada&amp;format=csv"]);
     let exports = api.get("/v1/audit?action=access.export_audit").json["items"].clone();
     assert_eq!([&exports[0]["stated"], &exports[1]["stated"]], [&json!({ "actor": "ada" }); 2]);

@@ -75,7 +75,7 @@ async fn cli_02_text_from_outside_can_neither_reverse_nor_flood_the_output() -> 
         ("list", printed("job list"), "inv[U+202E]vsc.exe"),
         ("audit", printed("audit"), "wrong[U+202E]month"),
         ("job page", api.get(&format!("/jobs/{refused}")).text, "inv[U+202E]vsc.exe"),
-        ("audit page", api.get("/audit").text, "characters omitted"),
+        ("audit page", api.get("/audit?action=all").text, "characters omitted"),
         ("log", api_host.host.log(), "202"),
     ] {
         assert!(text.contains(shows) && !text.contains(REVERSES) && text.len() < 50_000, "{place}: {text:.9000}");

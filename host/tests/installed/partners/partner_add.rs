@@ -267,6 +267,11 @@ async fn each_example_names_what_it_needs_and_delivers_with_the_senders_own_deta
     let manifest = installation.read("partners/us/partner.toml")?;
     assert!(manifest.contains("name = \"*.ret\"\nbuiltin = \"nacha\""), "{manifest}");
     assert!(manifest.contains("company_id = \"9876543210\""), "{manifest}");
+    let details = "--option sender=B --option iban=DE89370400440532013000 --option bic=COBADEFF --option town=Ulm \
+         --option country=DE --option answers=none";
+    let payments = "--sql \"SELECT 1 AS id, 1 AS name, 1 AS iban, 1 AS amount, 1 AS purpose\" --row-key id";
+    let sepa = format!("waybill partner add eu --example sepa --to us --from $DB --all-rows {payments} {details}");
+    typed(&installation, &sepa, &["none"]).says(1, &["reports of returns, such as returns/*.xml"]);
     // Each id is the sample of the other.
     let ids = "--option sender_id=HARBOR --option receiver_id=ALDER";
     let stock = "--example x12 --to edi --from $DB --all-rows --sql \"SELECT 1 AS sku, 3 AS quantity\" --row-key sku";

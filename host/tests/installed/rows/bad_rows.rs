@@ -20,6 +20,7 @@ async fn row_03_invalid_rows_are_listed_and_can_be_left_out_while_the_other_rows
     assert_eq!([&owed["rows"][0]["key"][0], &owed["rows"][1]["key"][0]], ["57", "1999"]);
 
     let _host = edited(&acme, host, "row_key =", "bad_rows = 'hold'\nrow_key =").await?;
+    acme.run("waybill partner preview acme").says(0, &["omits 2 invalid rows"]).omits(&["already sent"]);
     assert_eq!(next_file(&acme, "b").await?, (1..=2000).filter(|id| ![57, 1999].contains(id)).collect::<Vec<_>>());
     sql(&acme, "UPDATE source.payments SET amount = 10; INSERT INTO source.payments VALUES (2001, 13)");
     assert_eq!(next_file(&acme, "c").await?, [57, 1999]);

@@ -1,5 +1,6 @@
 //! Queries with a `row_key`, which send each row once. The tests check the files that the partner has received.
 
+mod audited;
 mod bad_rows;
 mod changed_minds;
 mod crossed;

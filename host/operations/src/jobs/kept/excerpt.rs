@@ -5,17 +5,20 @@ use std::io::Read;
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use flate2::read::{DeflateDecoder, MultiGzDecoder};
 
+use super::payment_terms::PaymentTerms;
 use crate::words::{bounded, shown_line};
 
 /// The lines are taken from this many bytes, so a file that unpacks to something huge costs nothing.
 const HEAD_BYTES: usize = 128 << 10;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Excerpt {
     /// `None` if the content is not text.
     pub lines: Option<Vec<String>>,
     pub has_more: bool,
     pub notes: Vec<String>,
+    pub payment_terms: Vec<PaymentTerms>,
+    pub may_have_other_terms: bool,
 }
 
 /// What is known of a file's encoding before it is read.
@@ -60,7 +63,7 @@ impl Encodings {
 
 impl Excerpt {
     pub fn none(why: String) -> Self {
-        Self { lines: None, has_more: false, notes: vec![why] }
+        Self { notes: vec![why], ..Self::default() }
     }
 
     /// `is_whole` says that `start` is all of the file.
@@ -107,7 +110,10 @@ impl Excerpt {
         if text.is_empty() {
             notes.push("The content is empty.".to_owned());
         }
+        let (payment_terms, has_more_terms) = PaymentTerms::read(&text);
         Self {
+            may_have_other_terms: has_more_terms || (is_cut && !payment_terms.is_empty()),
+            payment_terms,
             lines: Some(text.lines().take(most_lines).map(shown_line).collect()),
             has_more: is_cut || text.lines().count() > most_lines,
             notes,

@@ -7,15 +7,18 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::facts::Sha256;
+use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::keeping::{KeptFile, RowTable, Upload};
 use waybill_rules::rows::RowRules;
 use waybill_store::{self as store, Pool};
 use waybill_uploads::{Content, UploadError, Uploads};
 
+use super::changes::RowChanges;
 use super::comparison::Comparison;
 use super::excerpt::{Encodings, Excerpt};
 use super::list::chosen;
+use super::payment_terms::PaymentTerms;
 use super::summary::name_of_clear_text;
 use crate::action::{Input, JobRef};
 use crate::error::{OperationError, RefusalKind};
@@ -87,6 +90,25 @@ pub struct Previews {
     /// Present while it awaits an approval.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub comparison: Option<Comparison>,
+    /// While it awaits an approval: how its rows differ from those of refused files, as far as both are kept.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<RowChanges>,
+}
+
+impl Previews {
+    /// Sentences that say which accounts pay, and when. They are empty unless the files have a known payment format.
+    pub fn payment_terms(&self) -> Vec<String> {
+        let mut sentences = Vec::new();
+        for sentence in self.files.iter().flat_map(|file| &file.payment_terms).map(PaymentTerms::in_words) {
+            if !sentences.contains(&sentence) {
+                sentences.push(sentence);
+            }
+        }
+        if !sentences.is_empty() && (self.left_out > 0 || self.files.iter().any(|file| file.may_have_other_terms)) {
+            sentences.push("This is read from the first payments only.".to_owned());
+        }
+        sentences
+    }
 }
 
 /// Such as `The first 20 of 89 rows of the query payments`.
@@ -111,6 +133,12 @@ pub struct FilePreview {
     pub has_more: bool,
     /// Sentences about what the lines do and do not show.
     pub notes: Vec<String>,
+    /// The paying accounts and dates of a pain.001 or NACHA file.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub payment_terms: Vec<PaymentTerms>,
+    /// Only the start of the file was searched for them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_have_other_terms: bool,
 }
 
 impl FilePreview {
@@ -132,7 +160,8 @@ pub async fn preview(
     let encodings = Encodings::new(request.encoding.as_deref(), of_bundle).map_err(OperationError::invalid)?;
     let mut files = Vec::new();
     for one in kept.iter().take(MOST_PREVIEWS) {
-        let Excerpt { lines, has_more, notes } = excerpt(pool, uploads, one, request.lines, encodings).await?;
+        let Excerpt { lines, has_more, notes, payment_terms, may_have_other_terms } =
+            excerpt(pool, uploads, one, request.lines, encodings).await?;
         let (name, Upload { bytes, sha256, .. }) = (one.name.clone(), &one.content);
         files.push(FilePreview {
             name,
@@ -142,20 +171,46 @@ pub async fn preview(
             lines,
             has_more,
             notes,
+            payment_terms,
+            may_have_other_terms,
         });
     }
     // The rows and the total of a set belong to all its files together.
     let whole = kept.last().filter(|_| request.file.is_none());
-    let tables = match whole.and_then(|last| last.row_tables.as_ref()).filter(|stored| !stored.removed) {
-        Some(stored) => row_tables(pool, uploads, stored, request.rows).await?,
+    let mut tables = match whole.and_then(|last| last.row_tables.as_ref()).filter(|stored| !stored.removed) {
+        Some(stored) => row_tables(pool, uploads, stored).await?,
         None => Vec::new(),
     };
     let waits = job.status == Status::Queued && whole.is_some_and(|last| last.awaits_approval);
     let comparison = if waits { Some(Comparison::read(pool, &job).await?) } else { None };
-    let rules = terms.as_ref().map(|terms| RowRules::from_stored(&terms.rules)).transpose()?;
-    let queries = rules.into_iter().flat_map(|rules| rules.queries);
-    let amount_columns = queries.filter_map(|(name, query)| Some((name, query.amount?))).collect();
-    Ok(Previews { job: (&job).into(), left_out: kept.len() - files.len(), files, tables, amount_columns, comparison })
+    let rules = terms.as_ref().map(|terms| RowRules::from_stored(&terms.rules)).transpose()?.unwrap_or_default();
+    let mut changes =
+        if waits { changes_since_refusals(pool, uploads, &job, &tables, &rules).await? } else { Vec::new() };
+    changes.iter_mut().for_each(|one| one.rows.truncate(request.rows));
+    tables.iter_mut().for_each(|table| table.rows.truncate(request.rows));
+    let amount_columns = rules.queries.into_iter().filter_map(|(name, query)| Some((name, query.amount?))).collect();
+    let left_out = kept.len() - files.len();
+    Ok(Previews { job: (&job).into(), left_out, files, tables, amount_columns, comparison, changes })
+}
+
+async fn changes_since_refusals(
+    pool: &Pool,
+    uploads: &Uploads,
+    job: &Job,
+    tables: &[RowTable],
+    rules: &RowRules,
+) -> Result<Vec<RowChanges>, OperationError> {
+    let mut changes = Vec::new();
+    for refused in store::kept_files::refused_before(pool, job.id).await? {
+        let other_delivery = Some(refused.delivery_key).filter(|key| *key != job.delivery_key);
+        for earlier in rows_of_delivery(pool, uploads, refused.id).await? {
+            let Some(new) = tables.iter().find(|table| table.query == earlier.query) else { continue };
+            let row_key = rules.queries.get(&new.query).map(|query| query.row_key.as_slice()).unwrap_or_default();
+            changes.push(RowChanges::between(&earlier, new, row_key, (refused.id, other_delivery.clone())));
+        }
+    }
+    changes.retain(|one| !one.rows.is_empty());
+    Ok(changes)
 }
 
 /// The rows from which a job's file or set was built, as far as they are kept.
@@ -170,26 +225,17 @@ pub(crate) async fn rows_of_delivery(
     let Some(stored) = last.and_then(|kept| kept.row_tables.as_ref()).filter(|stored| !stored.removed) else {
         return Ok(Vec::new());
     };
-    match row_tables(pool, uploads, stored, usize::MAX).await {
+    match row_tables(pool, uploads, stored).await {
         // The source can still supply values if the stored ones are missing or damaged.
         Err(OperationError::Refused(_)) => Ok(Vec::new()),
         other => other,
     }
 }
 
-async fn row_tables(
-    pool: &Pool,
-    uploads: &Uploads,
-    stored: &Upload,
-    most_rows: usize,
-) -> Result<Vec<RowTable>, OperationError> {
+async fn row_tables(pool: &Pool, uploads: &Uploads, stored: &Upload) -> Result<Vec<RowTable>, OperationError> {
     const NAME: &str = "The table of its rows";
     let pieces = open(pool, uploads, NAME, stored).await?.stream.try_collect::<Vec<_>>().await;
-    let mut tables: Vec<RowTable> = serde_json::from_slice(&pieces.map_err(|_| damaged(NAME))?.concat())?;
-    for table in &mut tables {
-        table.rows.truncate(most_rows);
-    }
-    Ok(tables)
+    Ok(serde_json::from_slice(&pieces.map_err(|_| damaged(NAME))?.concat())?)
 }
 
 fn damaged(name: &str) -> OperationError {

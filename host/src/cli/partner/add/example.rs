@@ -313,6 +313,14 @@ impl Example {
             );
             options.extend(prompt.ask(&question, any_text)?.map(|name| (ANSWERS.to_owned(), name)));
         }
+        if let Some((sample, _)) = self.reader_of_returns().filter(|_| lacks(options, RETURNS)) {
+            let question = format!(
+                "A bank can return a payment days after accepting it. What is the file name pattern of its reports of \
+                 returns, such as {}? [none]",
+                sample.trim_matches('"')
+            );
+            options.extend(prompt.ask(&question, any_text)?.map(|name| (RETURNS.to_owned(), name)));
+        }
         Ok(())
     }
 
@@ -329,11 +337,15 @@ impl Example {
         })
     }
 
+    /// The sample's name of the files of returns, in quotes, and the other lines of their reader.
+    fn reader_of_returns(&self) -> Option<(&'static str, &'static str)> {
+        self.returns?.rsplit_once("\nname = ")?.1.split_once('\n')
+    }
+
     /// The tables that it adds to `partner.toml`.
     pub fn manifest_tables(&self, options: &[(String, String)]) -> String {
         let answers = self.answers.zip(self.answers_name(options));
-        let returns = self.returns.and_then(|manifest| manifest.rsplit_once("\nname = ")?.1.split_once('\n'));
-        let returns = returns.zip(given(options, RETURNS).filter(|name| *name != "none"));
+        let returns = self.reader_of_returns().zip(given(options, RETURNS).filter(|name| *name != "none"));
         let table = if returns.is_some() { "[[answers]]" } else { "[answers]" };
         let readers = answers.into_iter().chain(returns);
         let readers: Vec<_> = readers
