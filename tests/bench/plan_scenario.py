@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Callable, Iterable, Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 
 from plan_partners import READER, TEMPLATE, WHOLE_FILE, Partner, Terms, decide, key_file, waybill
@@ -233,6 +234,11 @@ def selected_rows(partner: Partner) -> Iterator[str]:
     decide("job", "retry", job, "--keys", key_file(keys[2::4]))
     waybill("job", "answers", job, "--csv")
     partner.export(len(keys[2::4]))
+
+    yield "a person lists the rows by a search and by their states"
+    month = f"month:{datetime.now(UTC):%Y-%m}"
+    for search in ("12.50", "state:open", "state:owed", "state:written-off", f"state:refused {month}"):
+        waybill("row", "find", "--csv", search, "--destination", partner.name)
 
 
 def changed_minds(partner: Partner) -> Iterator[str]:

@@ -474,7 +474,7 @@ export async function rows(page) {
     await confirm(page, { Keys: key, Reason: 'They asked for it' }, answer);
   }
   await search(page, '5');
-  await sees(page, /skipped by/);
+  await sees(page.getByRole('row', { name: /Written off/ }), 'It was sent by hand');
 }
 
 export async function balance(page) {
@@ -482,11 +482,10 @@ export async function balance(page) {
   await act(page, 'Balance now', {}, /1 row is owed \(older than/);
   await page.reload();
   await sees(page.getByRole('figure'), /1 owed\s*7 EUR/);
-  await press(page, 'List the owed rows');
-  await sees(page.getByRole('dialog'), 'a balance check or resend');
+  await follow(page, 'List the owed rows');
+  await sees(page.getByRole('region', { name: 'Results' }), /1 row\s+7 EUR/);
   await accessible(page);
-  await page.keyboard.press('Escape');
-  await follow(page, /^Rows$/);
+  await follow(page.getByRole('row', { name: /Older than/ }), 'acme');
   await act(page, 'Send the older rows', { Reason: 'It was entered late' }, /include 1 row/);
 }
 
@@ -504,6 +503,7 @@ export async function answers(page) {
   await sees(page.getByRole('row', { name: /R-7/ }), 'Closed & <b>gone');
   await sees(page.getByRole('row', { name: /R-7/ }), 'Supplier 7');
   await sees(page, 'These are the values that were sent');
+  await page.getByLabel('Select all').check();
   await press(page, 'Retry selected…');
   await confirm(page, { Reason: 'They have new accounts' }, /^Done.*2 refused rows/s);
   await page.goto('/partners/acme');
@@ -517,26 +517,27 @@ export async function finance(page) {
   await sees(page, /Rows can be found by id .* number/);
   await search(page, 'po-4711');
   await fitsEachScreen(page, 'found-row');
-  await follow(page, 'Open the row');
-  await becomes(page, /number po-4711\s+Accepted/);
-  await sees(page, 'Payee 1');
+  await follow(page.getByRole('row', { name: /Payee 1/ }), /^1$/);
+  await becomes(page, /Payee 1\s+Accepted/);
+  await sees(page, 'PO-4711');
 
   await page.goto('/');
   await follow(inbox(page), 'Review');
   await sees(page, '2 rows that acme refused need a decision');
   const [closed, duplicate] = [/Corrected/, /Payee 3/].map((name) => page.getByRole('row', { name }));
   assert.match(await closed.innerText(), /20 EUR.*account is closed.*AC04/s);
-  assert.match(await duplicate.innerText(), /30 EUR.*duplicate.*AM05.*Not preselected/s);
+  assert.match(await duplicate.innerText(), /30 EUR.*duplicate.*AM05.*Select all leaves it out/s);
+  await page.getByLabel('Select all').check();
   await sees(page, '1 selected');
   assert(await closed.getByRole('checkbox').isChecked());
   await sees(page, /today's values/);
   await fitsEachScreen(page, 'refused-rows');
-  assert.match(await download(page), /"payee","number",Row key\r\n2,20,"EUR",.*"'=Corrected","PO-4712"/);
+  assert.match(await download(page), /"payee","number",Row key,Date,.*\r\n2,20,"EUR",.*"'=Corrected","PO-4712"/);
   await press(page, 'Retry selected…');
   await confirm(page, { Reason: 'They have a new account' }, /^Done.*1 refused row \(total 20 EUR\)/s);
   await sees(closed, 'retried');
 
-  await follow(duplicate, '3');
+  await follow(duplicate, /^3$/);
   await becomes(page, 'Refused');
   await sees(page, 'calls it a duplicate');
   await fitsEachScreen(page, 'row');
@@ -562,8 +563,50 @@ export async function figures(page) {
   await page.goto('/partners/acme');
   await follow(page, 'Statement');
   const link = await page.getByRole('link', { name: /^30.00 USD/ }).first().getAttribute('href');
-  assert.match(new URL(link, page.url()).searchParams.get('q'), /^partner:acme month:[-\d]{7} state:written-off$/);
+  assert.match(new URL(link, page.url()).searchParams.get('q'), /^destination:acme month:[-\d]{7} state:written-off$/);
   await fitsEachScreen(page, 'statement-with-returns');
+}
+
+export async function rowLists(page) {
+  const results = page.getByRole('region', { name: 'Results' });
+  await search(page, 'partner:acme Smith & Sons');
+  await sees(results, /130 rows\s+21,515 EUR/);
+  await follow(page, 'Largest amount');
+  assert.match(await page.locator('tbody tr').first().innerText(), /230\s+Smith & Sons\s+230 EUR\s+Accepted/);
+  await follow(page, 'Next page');
+  await sees(page, 'Rows 101 to 130');
+  assert.equal((await download(page)).trim().split('\r\n').length, 1 + 130);
+
+  await follow(page.getByRole('navigation', { name: 'Sections' }), 'Rows');
+  await follow(page, /169 The account is closed/);
+  await follow(page, 'Largest amount');
+  await page.getByLabel('Select all').check();
+  await page.getByLabel(/^Select 149 /).uncheck();
+  await sees(page, '168 selected (69 on other pages)');
+  await fitsEachScreen(page, 'rows');
+  await press(page, 'Retry selected…');
+  await sees(page.getByRole('dialog'), 'The rows are in 2 deliveries');
+  const reloaded = page.waitForEvent('load');
+  await confirm(page, { Reason: 'They have new accounts' }, /Done.*148 refused rows/s);
+  await reloaded;
+
+  await follow(page, 'All reasons');
+  await page.getByLabel('Select all').check();
+  await sees(page, /^26 selected$/);
+  await press(page, 'Give up selected…');
+  await confirm(page, { Reason: 'They were paid by hand' }, /Done.*25 rows/s);
+}
+
+export async function droppedPayment(page) {
+  await open(page, 'pay');
+  const payment = page.getByRole('row', { name: /Payee 3/ });
+  await sees(payment, 'On hold');
+  await fitsEachScreen(page, 'held-rows');
+  await press(payment, 'Give up…');
+  await confirm(page, { Reason: 'The invoice is disputed' }, /^Done.*1 row \(total 30 EUR\)/s);
+  await payment.waitFor({ state: 'detached' });
+  await follow(page.getByRole('row', { name: /Payee 4/ }), /^4$/);
+  await loaded(page.getByRole('button', { name: 'Give up this row…' }));
 }
 
 export async function lostFile(page) {

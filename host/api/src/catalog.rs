@@ -5,8 +5,8 @@ use waybill_operations::OperationError;
 use crate::operation::{Endpoint, Result};
 use crate::requests::{
     access, added_answers, answers, audit, bulk, database, decisions, destinations, holds, installation, job_changes,
-    job_reads, kept_files, notifications, outbox, overview, owed, owed_rows, partners, periods, problem_rows, recovery,
-    replacements, resends, rows, schedules, serial, statements,
+    job_reads, kept_files, notifications, outbox, overview, owed, owed_rows, partners, periods, recovery, replacements,
+    resends, row_lists, rows, schedules, serial, statements,
 };
 use crate::route::Limiting::{ByFilter, BySubject, NotNeeded};
 use crate::verbs;
@@ -58,6 +58,7 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<serial::ShowSerial>().limited(BySubject),
     Endpoint::of::<serial::StateSerial>().limited(BySubject),
     Endpoint::of::<rows::FindRow>().limited(BySubject),
+    Endpoint::of::<row_lists::ListRows>().limited(ByFilter),
     Endpoint::of::<rows::SkipRows>().limited(BySubject).finished_by(rows::finish_skip),
     Endpoint::of::<rows::ReleaseRows>().limited(BySubject),
     Endpoint::of::<rows::ConfirmRows>().limited(BySubject),
@@ -66,8 +67,8 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<owed_rows::ListOwedRows>().limited(BySubject),
     Endpoint::of::<owed_rows::LookUpRows>().limited(BySubject),
     Endpoint::of::<answers::ListAnswersOfJob>().limited(BySubject),
-    Endpoint::of::<problem_rows::ListRefusedRows>().limited(BySubject),
-    Endpoint::of::<problem_rows::ReadRowValues>().limited(BySubject),
+    Endpoint::of::<row_lists::ListRefusedRows>().limited(BySubject),
+    Endpoint::of::<row_lists::ReadRowValues>().limited(BySubject),
     Endpoint::of::<answers::ListAnswers>().limited(BySubject),
     Endpoint::of::<answers::ShowAnswer>().limited(BySubject),
     Endpoint::of::<answers::ListNotices>().limited(BySubject),

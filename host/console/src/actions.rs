@@ -17,28 +17,28 @@ use waybill_rules::zone::Zone;
 use waybill_store::Timestamp;
 use waybill_uploads::Content;
 
-use crate::shown;
 use crate::visit::{Result, Visit};
 use crate::widgets::days::called;
 use crate::widgets::table::{Cell, Table};
 use crate::widgets::text::{prose, refusal, spaced};
 use crate::widgets::{copyable, findings};
+use crate::{selected_rows, shown};
 
 /// Performs the action, and returns the result to show in the form. A refusal is shown like any other result.
 pub async fn perform(visit: &Visit<'_>, name: &str, key: String, file: Option<Content>) -> String {
     let is_plan = name == RecoverDatabase::ROUTE.name && visit.parameter("confirm").is_none();
     let performed = async {
-        let is_action = |route: &Route| {
-            route.writes()
-                || route.only_reads
-                || [kept_files::PreviewKeptFile::ROUTE.name, owed_rows::ListOwedRows::ROUTE.name].contains(&route.name)
-        };
+        let is_action =
+            |route: &Route| route.writes() || route.only_reads || route.name == kept_files::PreviewKeptFile::ROUTE.name;
         let route =
             ENDPOINTS.iter().map(|endpoint| &endpoint.route).find(|route| route.name == name && is_action(route));
         let route = route.ok_or_else(|| OperationError::invalid("there is no such action"))?;
         let mut input = input(visit, route)?;
         if let Some(jobs) = input.remove("each_job") {
             return for_each_job(visit, route, &input, &key, serde_json::from_value(jobs)?).await;
+        }
+        if input.contains_key("selected_rows") && route.is_verb() {
+            return Ok(for_selected_rows(visit, selected_rows::perform(visit, route, input, &key).await?));
         }
         let call = waybill_api::Call {
             idempotency_key: (route.writes() && !is_plan).then_some(key),
@@ -157,7 +157,8 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
     Ok(if creations.contains(&route.name) {
         html! { p.note.good { "The job was created. " a data-follow href=(visit.job_link(field("job"))) { "Open it" } } }
     } else if route.is_verb() {
-        verb(visit, &serde_json::from_value(answer.clone())?)
+        let done: Done<Performed> = serde_json::from_value(answer.clone())?;
+        html! { (verb(visit, &done)) (confirmation(&done, &done.about.plan_code)) }
     } else if visit.parameter("dry_run").is_some() {
         html! {
             p.note.idle { b { "Dry run. " } (prose(visit, field("sentence"))) }
@@ -171,9 +172,6 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
         cancellations(visit, field("sentence"), &serde_json::from_value(answer.clone())?)
     } else if let Some(answers) = answer.get("answers").and_then(Value::as_array) {
         each_answer(visit, field("sentence"), answers)
-    } else if route.name == owed_rows::ListOwedRows::ROUTE.name {
-        let owed: owed_rows::OwedRows = serde_json::from_value(answer.clone())?;
-        html! { p { (field("sentence")) } (table_of(row_words::OWED_COLUMNS, owed.rows.iter().map(row_words::owed_cells))) }
     } else if route.name == owed_rows::LookUpRows::ROUTE.name {
         let found: owed_rows::LookedUpRows = serde_json::from_value(answer.clone())?;
         table_of(row_words::LOOKED_UP_COLUMNS, found.rows.iter().map(row_words::looked_up_cells))
@@ -205,17 +203,29 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
     })
 }
 
-/// Shows the plan or the result of a verb such as retry or resend. A plan's code goes into a hidden field, so that the
-/// request is refused if the facts change before the form is submitted.
+fn for_selected_rows(visit: &Visit<'_>, outcome: selected_rows::Outcome) -> Markup {
+    html! {
+        @if outcome.done.len() > 1 { p { "The rows are in " (outcome.done.len()) " deliveries." } }
+        @for done in &outcome.done { (verb(visit, done)) }
+        @if let Some(first) = outcome.done.first() { (confirmation(first, &outcome.confirm)) }
+        @if let Some(error) = outcome.failure { p { b { "The other rows were not changed." } } (refusal(visit, error)) }
+    }
+}
+
+/// A plan's code goes into a hidden field, so that the request is refused if the facts change before the form is submitted.
+fn confirmation(done: &Done<Performed>, code: &str) -> Markup {
+    html! { @if done.outcome == "DryRun" { input type="hidden" name="confirm" value=(code); } }
+}
+
+/// Shows the plan or the result of a verb such as retry or resend.
 fn verb(visit: &Visit<'_>, done: &Done<Performed>) -> Markup {
-    let Performed { plan, plan_code, created_jobs, more } = &done.about;
+    let Performed { plan, created_jobs, more, .. } = &done.about;
     let (is_plan, is_blocked) = (done.outcome == "DryRun", more.get("is_blocked") == Some(&true.into()));
     html! {
         div.note.idle[is_plan].warn[is_blocked].good[!is_plan && !is_blocked] {
             @if !is_plan { b { @if is_blocked { "Jobs are still blocked. " } @else if plan.needs_run { "Done, but nothing is sent until someone runs the next file. " } @else { "Done. " } } }
             @for line in done.sentence.lines().filter(|line| !line.is_empty()) { p { (prose(visit, line)) } }
         }
-        @if is_plan { input type="hidden" name="confirm" value=(plan_code); }
         @if let [job] = created_jobs.as_slice() { p { a href=(visit.job_link(job)) { "Open the new job" } } }
     }
 }

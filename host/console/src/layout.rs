@@ -1,7 +1,7 @@
 //! The HTML layout around every page, and the static files that it loads.
 
 use maud::{DOCTYPE, Markup, html};
-use waybill_api::requests::{audit, installation, job_changes, overview};
+use waybill_api::requests::{audit, installation, job_changes, overview, row_lists};
 
 use crate::shown;
 use crate::visit::Visit;
@@ -66,6 +66,7 @@ pub(crate) fn framed(visit: &Visit<'_>, path: &str, page: &Page) -> String {
     let sections = [
         ("/", "Today", "t", true),
         (visit.jobs_path(), "Jobs", "j", true),
+        ("/rows", "Rows", "r", visit.may::<row_lists::ListRefusedRows>()),
         ("/partners", "Partners", "p", true),
         ("/charts", "Charts", "c", visit.may::<overview::ShowStatistics>()),
         ("/audit", "Audit", "a", visit.may::<audit::ReadAudit>()),

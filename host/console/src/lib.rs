@@ -7,6 +7,7 @@
 mod actions;
 mod layout;
 mod pages;
+mod selected_rows;
 mod shown;
 mod visit;
 mod widgets;

@@ -7,6 +7,7 @@ use uuid::Uuid;
 use waybill_api::requests::installation::{ListTenants, Tenant};
 use waybill_api::requests::job_reads::JobEvents;
 use waybill_api::{Call, Caller, Gateway, Operation, Route};
+use waybill_operations::rows::RowFilter;
 use waybill_operations::{JobRef, Message, OperationError, ids};
 use waybill_rules::zone::Zone;
 
@@ -152,6 +153,16 @@ impl<'a> Visit<'a> {
     /// A tab of a destination's page.
     pub(crate) fn tab_link(&self, destination: Uuid, tab: &str) -> String {
         self.link(&format!("/partners/{destination}"), &[("tab", tab)])
+    }
+
+    /// The table of the rows that a search finds.
+    pub(crate) fn rows_link(&self, search: &str) -> String {
+        self.link("/rows", &[("q", search)])
+    }
+
+    /// The table of the rows in one state at a destination, which is named by its name or id.
+    pub(crate) fn rows_at(&self, destination: &str, state: &str) -> String {
+        self.rows_link(&RowFilter::default().with("destination", destination).with("state", state).to_string())
     }
 
     /// The page that lists and searches jobs.

@@ -29,6 +29,12 @@ pub struct RowValues {
     pub amount: Option<String>,
     /// The column with the currency, or one currency for all rows.
     pub currency: Option<String>,
+    /// Further columns by which people find a row.
+    #[serde(default)]
+    pub find_by: Vec<String>,
+    /// In a list of the rows of several jobs: the job with whose file these values were kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<Uuid>,
 }
 
 impl RowValues {
@@ -41,6 +47,35 @@ impl RowValues {
             row_key: record.row_key.clone(),
             amount: rule.and_then(|rule| rule.amount.clone()),
             currency: rule.and_then(|rule| rule.currency.clone()),
+            find_by: rule.map(|rule| rule.find_by.clone()).unwrap_or_default(),
+            job: None,
+        }
+    }
+
+    /// The column that says who a row is about: one that is called like a name, or else the first of `find_by`.
+    pub fn name_column(&self) -> Option<&String> {
+        const NAMES: [&str; 7] = ["name", "payee", "creditor", "supplier", "vendor", "customer", "debtor"];
+        let is_name = |column: &&String| {
+            let last_word = column.rsplit(['_', ' ']).next().unwrap_or_default();
+            NAMES.iter().any(|name| last_word.eq_ignore_ascii_case(name)) && !self.row_key.contains(column)
+        };
+        let known = self.find_by.iter().filter(|name| self.columns.contains(name));
+        known.clone().chain(&self.columns).find(is_name).or(known.into_iter().next())
+    }
+
+    pub fn name_of(&self, id: Uuid) -> Option<&String> {
+        let column = self.name_column()?;
+        self.columns.iter().zip(self.rows.get(&id)?).find(|(name, _)| *name == column).map(|(_, value)| value)
+    }
+
+    /// Removes all columns but the key, the amount with its currency, and those of `find_by`.
+    pub fn keep_identifying_columns(&mut self) {
+        let named: Vec<_> =
+            self.row_key.iter().chain(&self.amount).chain(&self.currency).chain(&self.find_by).collect();
+        let are_kept: Vec<_> = self.columns.iter().map(|column| named.contains(&column)).collect();
+        for values in self.rows.values_mut().chain([&mut self.columns]) {
+            let mut are_kept = are_kept.iter();
+            values.retain(|_| are_kept.next() == Some(&true));
         }
     }
 

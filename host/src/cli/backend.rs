@@ -12,7 +12,7 @@ use waybill_api::requests::installation::ListTenants;
 use waybill_api::requests::job_reads::DownloadHistory;
 use waybill_api::requests::kept_files::PreviewKeptFile;
 use waybill_api::requests::partners::{PreviewFile, TryQuery};
-use waybill_api::requests::problem_rows::{ListRefusedRows, ReadRowValues};
+use waybill_api::requests::row_lists::{ListRefusedRows, ListRows, ReadRowValues};
 use waybill_api::{Call, Caller, Gateway, Operation, Route};
 use waybill_operations::jobs::kept::Download;
 use waybill_operations::{OperationError, Refusal};
@@ -28,7 +28,8 @@ use super::names::{self, Names};
 use super::profiles::{self, Profile};
 
 /// The operations whose responses are records or rows, which are printed as they are stored.
-const RECORDS: [&str; 9] = [
+const RECORDS: [&str; 10] = [
+    ListRows::ROUTE.name,
     ReadRowValues::ROUTE.name,
     ListRefusedRows::ROUTE.name,
     ListNotices::ROUTE.name,

@@ -31,6 +31,7 @@ mod profiles;
 mod purge;
 mod recover;
 mod row;
+mod row_table;
 mod saved_files;
 mod schedule;
 mod serve;

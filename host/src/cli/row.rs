@@ -11,12 +11,13 @@ use waybill_api::requests::owed_rows::LookUpRows;
 use waybill_api::requests::rows::{ConfirmRows, FindRow, ReleaseRows, SkipRows, YesOrNo};
 use waybill_operations::row_words::{LOOKED_UP_COLUMNS, looked_up_cells};
 use waybill_operations::rows::{FoundRow, MOST_KEY_BYTES, NextStep, StoryKind};
-use waybill_operations::words::at;
+use waybill_operations::words::{at, counted};
 
 use super::arguments::{By, Tenant, UsageError, job_name, pair, words};
 use super::backend::Backend;
 use super::output::{Ended, Output, table};
 use super::owed_rows::{Balance, Owed};
+use super::row_table;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum RowCommand {
@@ -25,7 +26,8 @@ pub(super) enum RowCommand {
     /// Name the row by its key, by a column in the query's `find_by`, or by a label such as its trace number. A partner's reason is shown only to the role
     /// downloader, and that is recorded in the audit log.
     #[command(
-        after_help = "Examples:\n  waybill row find 4711\n  waybill row find invoice=2026-17 line=3 --destination acme"
+        after_help = "Examples:\n  waybill row find 4711\n  waybill row find invoice=2026-17 line=3 --destination acme\n  \
+waybill row find --csv partner:bank state:returned month:last --as ada@example.com"
     )]
     Find {
         /// One value for each column of the row's key, as the query returns it. Each can also be written as COLUMN=VALUE.
@@ -34,6 +36,9 @@ pub(super) enum RowCommand {
         /// Show the status of each row listed in this file: one key per line, up to 10,000.
         #[arg(long = "keys", value_name = "FILE", requires = "destination")]
         key_file: Option<PathBuf>,
+        /// Print all rows that match as CSV. The words can then include the filters of the console's table of rows.
+        #[arg(long, conflicts_with_all = ["key_file", "query"])]
+        csv: bool,
         /// The destination's name or id [default: all].
         #[arg(long)]
         destination: Option<String>,
@@ -150,7 +155,7 @@ impl RowCommand {
         match self {
             Self::Balance(command) => Box::pin(command.run(backend, output)).await,
             Self::Owed(command) => Box::pin(command.run(backend, output)).await,
-            Self::Find { key: keys, key_file: Some(path), destination, query, tenant, by } => {
+            Self::Find { key: keys, key_file: Some(path), destination, query, tenant, by, .. } => {
                 let request = LookUpRows {
                     destination: destination.unwrap_or_default(),
                     query,
@@ -162,11 +167,19 @@ impl RowCommand {
                     .answer(&found, || table(LOOKED_UP_COLUMNS, found.rows.iter().map(looked_up_cells)).to_string())?;
                 Ok(Ended::Done)
             }
-            Self::Find { key, key_file: None, destination, query, tenant, by } => {
+            Self::Find { key, csv: true, destination, tenant, by, .. } => {
+                let words = key.into_iter().chain(destination.map(|name| format!("destination:\"{name}\"")));
+                let search = words.collect::<Vec<_>>().join(" ");
+                row_table::print_csv(backend, output, (&tenant, Some(&by)), search, |_| true).await
+            }
+            Self::Find { key, key_file: None, destination, query, tenant, by, .. } => {
                 let request = FindRow { key, destination, query, ..FindRow::default() };
                 let found = backend.ask(&tenant, by.name.is_some().then_some(&by), request).await?;
                 let rows = found.about.rows.iter().chain(&found.about.unsent_rows);
-                output.answer(&found, || rows.map(story).collect::<Vec<_>>().join("\n\n"))?;
+                let further = Some(found.about.further_rows).filter(|rows| *rows > 0).map(|rows| {
+                    format!("The search also finds {}. Add --csv to list them all.", counted(rows, "more row"))
+                });
+                output.answer(&found, || rows.map(story).chain(further).collect::<Vec<_>>().join("\n\n"))?;
                 Ok(Ended::Done)
             }
             Self::Skip { destination, decision, scope, all, anyway } => {

@@ -11,6 +11,7 @@ use uuid::Uuid;
 use waybill_operations::rows::{
     self, FoundRow, MOST_KEY_BYTES, ReleaseRequest, ReleasedRows, RowSearch, SkipRequest, SkippedRows,
 };
+use waybill_operations::words::grouped;
 use waybill_operations::{Message, OperationError, destinations, jobs, partners};
 use waybill_rules::access::AccessRole;
 use waybill_rules::ids::{DestinationId, TenantId};
@@ -72,6 +73,9 @@ pub struct FoundRows {
     /// The rows that have never been in a file.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unsent_rows: Vec<FoundRow>,
+    /// How many more rows match. `row.list` has them all.
+    #[serde(default)]
+    pub further_rows: u64,
 }
 
 impl Operation for FindRow {
@@ -94,15 +98,16 @@ impl Operation for FindRow {
             words: &self.key,
             id: self.id,
         };
-        let mut found = Box::pin(rows::find(&context.pool, &search)).await?;
+        let (mut found, further_rows) = Box::pin(rows::find(&context.pool, &search)).await?;
         if self.without_reasons || !context.has_role(AccessRole::Downloader) {
             found.iter_mut().for_each(FoundRow::remove_content);
         }
         for job in found.iter().flat_map(FoundRow::jobs_with_content).collect::<HashSet<_>>() {
-            record_reading(context, job).await?;
+            record_reading(context, Self::ROUTE.name, job).await?;
         }
         let mut sentences: Vec<_> = found.iter().map(|row| row.sentence.as_str()).collect();
-        sentences.extend((found.len() == rows::MOST_FOUND).then_some("Further rows may match."));
+        let more = format!("These are {} of {} rows.", found.len(), grouped(found.len() as u64 + further_rows));
+        sentences.extend((further_rows > 0).then_some(more.as_str()));
         let sentence = sentences.join(" ");
         let (unsent_rows, rows): (Vec<_>, Vec<_>) = found.into_iter().partition(|row| row.history.is_empty());
         // Programs take a success to mean that the ledger has the row in a file or a skip.
@@ -112,17 +117,17 @@ impl Operation for FindRow {
             let refusal = OperationError::not_found("NoSuchRow", Message::new(sentence + &advice.unwrap_or_default()));
             return Err(refusal.with("unsent_rows", serde_json::to_value(unsent_rows)?));
         }
-        Ok(Done::new("Found", sentence, FoundRows { rows, unsent_rows }))
+        Ok(Done::new("Found", sentence, FoundRows { rows, unsent_rows, further_rows }))
     }
 }
 
-/// A partner's reason is content, so the audit log records for its job who has seen it.
-async fn record_reading(context: &Context, job: Uuid) -> Result<()> {
+/// A partner's reason is content, so the audit log records for its job or destination who has seen it.
+pub(super) async fn record_reading(context: &Context, action: &'static str, target: Uuid) -> Result<()> {
     let entry = NewEntry {
         tenant: Some(context.tenant),
         actor: context.by(),
-        action: FindRow::ROUTE.name,
-        target: job.to_string(),
+        action,
+        target: target.to_string(),
         reason: None,
         origin: context.caller.origin.clone(),
         request_id: context.caller.request_id.clone(),

@@ -1,7 +1,7 @@
 //! The figures with which a job's page begins, and how any figure leads to its rows.
 
 use maud::{Markup, html};
-use waybill_api::requests::problem_rows::ListRefusedRows;
+use waybill_api::requests::row_lists::ListRefusedRows;
 use waybill_operations::explain::Story;
 use waybill_operations::figures::Figure;
 use waybill_operations::row_words::amounts;
@@ -65,6 +65,6 @@ pub(super) fn linked(visit: &Visit<'_>, figure: &Figure, filter: Option<&str>) -
     let Some((filter, state)) = filter.zip(figure.state).filter(|_| visit.may::<ListRefusedRows>()) else {
         return shown;
     };
-    let (search, zone) = (format!("{filter} state:{state}"), visit.parameter("time_zone").unwrap_or_default());
-    html! { a href=(visit.link("/rows", &[("q", &search), ("time_zone", &zone)])) { (shown) } }
+    let zone = visit.parameter("time_zone").map(|name| format!(" zone:{name}")).unwrap_or_default();
+    html! { a href=(visit.rows_link(&format!("{filter}{zone} state:{state}"))) { (shown) } }
 }

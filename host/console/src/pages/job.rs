@@ -15,7 +15,7 @@ use waybill_store::decisions::Decision;
 use waybill_store::rows::figures::RefusalFigure;
 
 use super::job_actions::{self, Actions};
-use super::{answers, approval, audit, evidence, figures, job_steps, kept_files, problem_rows, receipt};
+use super::{answers, approval, audit, evidence, figures, job_steps, kept_files, receipt, row_list, row_table};
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
 use crate::widgets::days::{class, state_badge};
@@ -38,7 +38,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     let actions = Actions { visit, job, story: &story, destinations: &destinations };
     let answers = answers::of_job(visit, job).await?;
     let to_approve = approval::cards(visit, job, &actions.recommended()).await;
-    let rows = problem_rows::card(visit, job).await;
+    let rows = row_list::card(visit, job).await;
     let zone = destination.zone();
     let (badge, name) = (Badge::of_job(job), super::jobs::name_of(visit, job));
     let body = html! {
@@ -93,7 +93,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                 }
             }
         }
-        @if job.keyed_rows.is_some() { (problem_rows::bar(visit, job.job)) }
+        @if job.keyed_rows.is_some() { (row_table::bar(visit)) }
     };
     Ok(Page::new(format!("{}, {name}", destination.summary.name), body).live(2))
 }
@@ -133,7 +133,7 @@ fn verdict(visit: &Visit<'_>, story: &Story, actions: &Actions<'_>, tone: Tone) 
         shown_elsewhere.iter().flatten().any(|shown| shown == *note)
             || (note.starts_with("Total: ")
                 && (has_figures || story.keyed_rows.as_ref().is_some_and(|rows| rows.sums.len() == 1)))
-            || (note.starts_with("`waybill row owed`") && problem_rows::is_shown(visit, actions.job))
+            || (note.starts_with("`waybill row owed`") && row_list::is_shown(visit, actions.job))
     };
     let is_told = |decision: &&Decision| {
         let mut texts = story.notes.iter().chain([&story.headline]);

@@ -86,7 +86,7 @@ impl Actions<'_> {
         let has_invalid = self.job.keyed_rows.as_ref().is_some_and(|rows| rows.owed.counts.contains_key(&WhyOwed::Bad));
         let is_about_rows = has_refused_rows_to_review(&self.offer())
             || (has_invalid && matches!(action, Some(Action::ListOwedRows { .. })));
-        is_about_rows && super::problem_rows::is_shown(self.visit, self.job)
+        is_about_rows && super::row_list::is_shown(self.visit, self.job)
     }
 
     /// What gives the delivery up, unless that is what is recommended.
@@ -290,7 +290,6 @@ fn form(page: &Offer<'_>, action: &Action, is_held: bool) -> Option<Form> {
         Action::ReleaseRows { job, .. } | Action::ReleaseRefusedRows { job, .. } => Form::new::<Retry>(&format!("Retry the {} rows", shown.standing.as_ref().map_or("refused", |one| one.refused_or_returned())), json!({ "job": job.id })).reason(),
         Action::RunNow { destination, .. } => Form::new::<periods::RunNow>("Run now", json!({ "destination": destination }))
             .means("This sends the next file now, with all rows that are due."),
-        Action::ListOwedRows { destination, .. } => super::rows::owed(destination),
         Action::Adopt(job) => Form::new::<replacements::AdoptFile>("Adopt the file", json!({ "job": job.id })).reason(),
         Action::Resend(job) => kept_files::resend(json!({ "job": job.id }), shown.kept_files.len() > 1),
         Action::ResendRows(job) => Form::new::<Resend>("Resend", json!({ "job": job.id, "build_anew": true })).reason(),
@@ -330,7 +329,7 @@ fn form(page: &Offer<'_>, action: &Action, is_held: bool) -> Option<Form> {
             }))
         }),
         Action::Show(_) | Action::Explain(_) | Action::Watch(_) | Action::Create { .. } | Action::ListJobs { .. } | Action::ListDestinations { .. }
-        | Action::CheckServer { .. } | Action::AnswerQuestion { .. } | Action::AcceptLoss => return None,
+        | Action::CheckServer { .. } | Action::AnswerQuestion { .. } | Action::ListOwedRows { .. } | Action::AcceptLoss => return None,
     })
 }
 

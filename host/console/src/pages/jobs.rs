@@ -14,17 +14,20 @@ use waybill_operations::jobs::{JobSummary, search};
 use waybill_operations::owed::states::{Badge, detail_of_job};
 use waybill_operations::words::bounded;
 
+use super::row_list::{self, Found};
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
-use crate::widgets::card;
 use crate::widgets::days::{called, delivery, state_badge};
 use crate::widgets::form::Form;
 use crate::widgets::selection::{self, BulkAction};
 use crate::widgets::table::{Cell, Choice, Table, pager, pages};
 use crate::widgets::text::{prose, refusal};
+use crate::widgets::{audited, card, is_shown, search_field};
 
 /// The list shortens a reason to this length. The job's page has the whole reason.
 const MOST_OF_A_REASON: usize = 160;
+
+const FOUND_ROWS: &str = "found-rows";
 
 const VIEWS: [(&str, &str); 6] = [
     ("All", ""),
@@ -68,10 +71,22 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
             ..ListJobs::default()
         })
     };
-    let rows = super::row::search(visit, &search).await?;
+    let jobs = pages(visit, read).await;
+    // Each reading of rows is recorded in the audit log, so a refresh keeps those that the page has.
+    let is_skipped = is_shown(visit, FOUND_ROWS) || visit.parameter("cursor").is_some();
+    let has_jobs = jobs.as_ref().ok().map(|page| !page.items.is_empty());
+    let is_download_of_jobs = has_jobs == Some(true) && visit.parameter("format").is_some();
+    let (rows, why_no_rows) =
+        match row_list::search(visit, if is_skipped || is_download_of_jobs { "" } else { &search }, has_jobs).await? {
+            Found::Page(page) => return Ok(page),
+            Found::Card(card) => (card, None),
+            Found::Nothing(why) => (html! {}, why),
+        };
+    let why_no_rows = why_no_rows.filter(|_| has_jobs == Some(false));
+    let rows = html! { (rows) @if let Some(why) = why_no_rows { p.faint { (prose(visit, &why)) } } };
+    let rows = audited(visit, FOUND_ROWS, async { Ok(rows) }).await;
     let mut may_have_open = false;
-    let (results, table) = match pages(visit, read).await {
-        Ok(page) if page.items.is_empty() && rows.has_rows => (html! {}, Some(download(visit, &[]))),
+    let (results, table) = match jobs {
         Ok(page) => {
             may_have_open = page.next.is_some()
                 || page
@@ -80,8 +95,9 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
                     .any(|job| job.awaits_standing_order || ["Queued", "Running"].contains(&job.status.as_str()));
             let mut table = table(visit, &page.items);
             if visit.may::<CancelJobs>() {
-                let choice =
-                    |job: &JobSummary| Some(Choice { id: job.job, name: name_of(visit, job), is_preselected: false });
+                let choice = |job: &JobSummary| {
+                    Some(Choice { id: job.job.to_string(), name: name_of(visit, job), is_apart: false })
+                };
                 table = table.with_choices(page.items.iter().map(choice));
             }
             let none = if search.is_empty() {
@@ -91,7 +107,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
                  newest 5,000 jobs."
             };
             (
-                html! { @if let Some(understood) = &page.understood { p.faint { (understood) } } div.card.jobs { (table.markup(none)) @if page.items.is_empty() { @if let Some(why) = rows.why_none.as_ref().filter(|_| !search.contains(':')) { p.empty { (prose(visit, why)) } } (elsewhere(visit, &search, &destinations)) } } (pager(visit, page.next.as_deref())) },
+                html! { @if let Some(understood) = &page.understood { p.faint { (understood) } } div.card.jobs { (table.markup(none)) @if page.items.is_empty() { (elsewhere(visit, &search, &destinations)) } } (pager(visit, page.next.as_deref())) },
                 Some(download(visit, &page.items)),
             )
         }
@@ -110,11 +126,10 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
                 @if visit.may::<CancelJobs>() && may_have_open { a.button href=(visit.link("/jobs/cancel", &[("q", &search)])) { "Cancel these…" } }
             }
         }
-        div #jobs.stack data-live { (rows.cards) (results) }
+        div #jobs.stack data-live { (rows) (results) }
         (selection::bar(visit, "Selected jobs", bulk_actions()))
     };
-    let page = Page { table, ..Page::new("Jobs", body) };
-    Ok(if rows.has_reasons { page } else { page.live(3) })
+    Ok(Page { table, ..Page::new("Jobs", body) }.live(3))
 }
 
 pub(super) async fn cancel(visit: &Visit<'_>) -> Result<Page> {
@@ -208,16 +223,9 @@ fn remark(job: &JobSummary) -> Option<String> {
 }
 
 pub(super) fn search_box(visit: &Visit<'_>, destinations: &[DestinationSummary]) -> Markup {
-    html! {
-        form.search role="search" action=(visit.jobs_path()) {
-            input #search name="q" value=[visit.parameter("q")] aria-label="Search jobs" placeholder="A row, key or file name, or partner:NAME state:failed on:tuesday"
-                autocomplete="off" autocapitalize="off" spellcheck="false" role="combobox" aria-autocomplete="list" aria-expanded="false" aria-controls="completions"
-                data-terms=(json!(search::completions(destinations)));
-            input type="hidden" name="tenant" value=[visit.named_tenant()];
-            button { "Search" }
-            ul #completions role="listbox" aria-label="Completions" hidden {}
-        }
-    }
+    let texts = ("Search jobs", "A row, key or file name, or partner:NAME state:failed on:tuesday");
+    let search = visit.parameter("q").unwrap_or_default();
+    search_field(visit, visit.jobs_path(), texts, &search, &search::completions(destinations))
 }
 
 /// Other searches that may have been meant.

@@ -22,10 +22,11 @@ mod partner;
 mod partner_actions;
 mod partner_setup;
 mod partners;
-mod problem_rows;
 mod receipt;
 pub(crate) mod recovery;
 mod row;
+mod row_list;
+mod row_table;
 mod rows;
 mod schedules;
 mod statement;
@@ -42,12 +43,13 @@ use crate::layout::{Page, framed};
 use crate::visit::{Result, Visit};
 use crate::widgets::text::refusal;
 
-pub const PATHS: [&str; 18] = [
+pub const PATHS: [&str; 19] = [
     "/",
     "/jobs",
     "/jobs/{job}",
     "/jobs/{job}/receipt",
     "/jobs/{job}/refused-rows",
+    "/rows",
     "/rows/{row}",
     "/answers",
     "/answers/{answer}",
@@ -117,7 +119,8 @@ fn find<'a>(visit: &'a Visit<'a>, path: &'a str) -> BoxFuture<'a, Result<Page>> 
         ["jobs", "cancel"] => jobs::cancel(visit).boxed(),
         ["jobs", job] => job::page(visit, job).boxed(),
         ["jobs", job, "receipt"] => receipt::page(visit, job).boxed(),
-        ["jobs", job, "refused-rows"] => problem_rows::page(visit, job).boxed(),
+        ["jobs", job, "refused-rows"] => async move { row_list::page(visit, &format!("job:\"{job}\"")).await }.boxed(),
+        ["rows"] => async { row_list::page(visit, &visit.parameter("q").unwrap_or_default()).await }.boxed(),
         ["rows", row] => row::page(visit, row).boxed(),
         ["answers"] => answers::list(visit).boxed(),
         ["answers", answer, "notices"] => answers::notices(visit, answer).boxed(),

@@ -109,14 +109,13 @@ async fn overview(visit: &Visit<'_>, profile: &DestinationProfile, schedules: &[
 
 fn balance(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
     let (record, destination) = (&profile.record_of_rows, profile.summary.destination);
-    let owed: u64 = record.owed.values().sum();
     let check = Form::new::<BalanceRows>("Balance now", json!({ "destination": destination }))
         .means("Waybill compares its ledger of sent rows with your database. Nothing is sent.");
     card(
         "Balance",
         &html! {
             (super::balance::picture(visit, record))
-            div.buttons { (check.button(visit)) @if owed > 0 { (rows::owed(destination).button(visit)) } }
+            div.buttons { (check.button(visit)) (rows::owed(visit, profile)) }
         },
     )
 }

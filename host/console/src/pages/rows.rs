@@ -83,10 +83,10 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
                 @if let Some(until) = profile.record_of_rows.delivered_until.get(name) { small { "Watermark (:delivered_until): " (time(visit, *until)) } }
             }
         } }
-        small { "To see which file carried a row, type its key into the " a href=(visit.search_link("")) { "search" } "." }
+        small { "To see which file carried a row, type its key into the " a href=(visit.rows_at(&profile.summary.name, "")) { "search" } "." }
         div.buttons {
             @if profile.withholds_rows { (balance.button(visit)) }
-            @if !counts.is_empty() { (owed(profile.summary.destination).button(visit)) }
+            (owed(visit, profile))
             @if counts.contains_key(&WhyOwed::Late) { (decide("Send the older rows", true, "go into the next file").button(visit)) }
             @else if counts.contains_key(&WhyOwed::Missing) { (decide("Send rows if they return", true, "are sent if the query returns them again").button(visit)) }
             @if [WhyOwed::Late, WhyOwed::Unsure, WhyOwed::Missing].iter().any(|why| counts.contains_key(why)) || (profile.summary.status == RETIRED && !counts.is_empty()) { (decide("Write rows off", false, "will not be sent").button(visit)) }
@@ -98,8 +98,16 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
     html! { @if !profile.keyed_queries.is_empty() { (card("Ledger", &body)) } }
 }
 
-pub(super) fn owed(destination: Uuid) -> Form {
-    Form::new::<ListOwedRows>("List the owed rows", json!({ "destination": destination })).sent_on_opening()
+/// Links to the rows that are owed, and to the refused ones that nobody has decided about.
+pub(super) fn owed(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
+    let ledger = &profile.record_of_rows;
+    let links = [
+        ("owed", "List the owed rows", !ledger.owed.is_empty()),
+        ("open", "Decide about the refused rows", ledger.refused > 0),
+    ];
+    html! { @for (state, title, _) in links.iter().filter(|link| link.2 && visit.may::<ListOwedRows>()) {
+        a.button href=(visit.rows_at(&profile.summary.name, state)) { (title) }
+    } }
 }
 
 /// `is_partial_set` says that some files of the job's set have arrived, and others have not.

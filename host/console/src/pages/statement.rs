@@ -53,7 +53,7 @@ fn totals(visit: &Visit<'_>, statement: &Statement) -> Table {
     let row = |total: &StatedTotal| {
         // The table of rows finds a month's rows among its delivered files only.
         let filter = (total.arrival == StatedArrival::Delivered)
-            .then(|| format!("partner:{} month:{}", search_word(&statement.destination_name), statement.month));
+            .then(|| format!("destination:{} month:{}", search_word(&statement.destination_name), statement.month));
         let arrival = label(total.arrival);
         let first = [Cell::new(arrival, html! { b { (arrival) } }), Cell::text(&total.files.to_string())];
         first.into_iter().chain(cells(visit, &total.figures, filter.as_deref())).collect()

@@ -37,13 +37,37 @@ pub fn badge(state: &str) -> Markup {
 /// A refresh lists the parts that the browser already has, and those are not read again. So `id` must change when the
 /// content does.
 pub async fn audited(visit: &Visit<'_>, id: &str, read: impl Future<Output = Result<Markup>>) -> Markup {
-    let is_shown = visit.parameters.iter().any(|(name, value)| name == "shown" && value == id);
-    let content = if is_shown {
+    let content = if is_shown(visit, id) {
         html! {}
     } else {
         read.await.unwrap_or_else(|error| text::refusal(visit, error))
     };
     html! { div id=(id) data-audited { (content) } }
+}
+
+/// True if this is a refresh, and the browser already has the [`audited`] part with this id.
+pub fn is_shown(visit: &Visit<'_>, id: &str) -> bool {
+    visit.parameters.iter().any(|(name, value)| name == "shown" && value == id)
+}
+
+/// A field that searches at the page `action`, and completes `terms`.
+pub fn search_field(
+    visit: &Visit<'_>,
+    action: &str,
+    (label, example): (&str, &str),
+    value: &str,
+    terms: &[String],
+) -> Markup {
+    html! {
+        form.search role="search" action=(action) {
+            input #search name="q" value=(value) aria-label=(label) placeholder=(example)
+                autocomplete="off" autocapitalize="off" spellcheck="false" role="combobox" aria-autocomplete="list" aria-expanded="false" aria-controls="completions"
+                data-terms=(serde_json::json!(terms));
+            input type="hidden" name="tenant" value=[visit.named_tenant()];
+            button { "Search" }
+            ul #completions role="listbox" aria-label="Completions" hidden {}
+        }
+    }
 }
 
 pub fn copyable(text: &str) -> Markup {

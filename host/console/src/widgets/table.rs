@@ -1,7 +1,6 @@
 //! A table that can be shown as HTML or downloaded as CSV.
 
 use maud::{Markup, html};
-use uuid::Uuid;
 use waybill_api::requests::fields::{Limit, Page};
 use waybill_operations::{OperationError, csv};
 use waybill_rules::shown::{shown, visible};
@@ -22,9 +21,10 @@ pub struct Table {
 
 /// The checkbox of a row.
 pub struct Choice {
-    pub id: Uuid,
+    pub id: String,
     pub name: String,
-    pub is_preselected: bool,
+    /// Select all leaves it out.
+    pub is_apart: bool,
 }
 
 pub struct Cell {
@@ -109,8 +109,8 @@ impl Table {
                     tbody { @for (index, row) in self.rows.iter().enumerate() {
                         @let choice = self.choices.get(index);
                         tr id=[choice.and_then(Option::as_ref).map(|choice| format!("row-{}", choice.id))] {
-                            @if let Some(choice) = choice { td.choice { @if let Some(Choice { id, name, is_preselected }) = choice {
-                                label { input id={ "select-" (id) } type="checkbox" autocomplete="off" value=(id) data-choice=(visible(name)) data-preselected[*is_preselected] aria-label={ "Select " (visible(name)) }; }
+                            @if let Some(choice) = choice { td.choice { @if let Some(Choice { id, name, is_apart }) = choice {
+                                label { input id={ "select-" (id) } type="checkbox" autocomplete="off" value=(id) data-choice=(visible(name)) data-apart[*is_apart] aria-label={ "Select " (visible(name)) }; }
                             } } }
                             @for (name, cell) in self.headers.iter().zip(row) {
                                 td.number[cell.is_number] data-label=(name) { @if !cell.markup.0.is_empty() { div { (cell.markup) } } }

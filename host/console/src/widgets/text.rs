@@ -141,9 +141,12 @@ pub fn place_of(visit: &Visit<'_>, action: &Action) -> (String, &'static str) {
         ),
         Action::ListJobs { .. } => (visit.link("/jobs", &[]), "Jobs"),
         Action::ListDestinations { .. } => (visit.link("/partners", &[]), "Partners"),
-        Action::AnswerQuestion { destination, .. }
-        | Action::RunNow { destination, .. }
-        | Action::ListOwedRows { destination, .. } => (visit.tab_link(*destination, "rows"), "Open its rows"),
+        Action::AnswerQuestion { destination, .. } | Action::RunNow { destination, .. } => {
+            (visit.tab_link(*destination, "rows"), "Open its rows")
+        }
+        Action::ListOwedRows { destination, .. } => {
+            (visit.rows_at(&destination.to_string(), "owed"), "List the owed rows")
+        }
         Action::CheckServer { destination, .. } => (visit.tab_link(*destination, "setup"), "Check the server"),
         Action::EnableDestination { destination, .. } | Action::ResumeDestination { destination, .. } => {
             (visit.destination_link(*destination), "Open the destination")

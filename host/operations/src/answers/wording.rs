@@ -3,7 +3,9 @@
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::answers::mentions::MENTIONED;
 use waybill_store::answers::notices::{AnswerNotice, FileReading, ReadingChange};
-use waybill_store::answers::read::{AnswerPart, AnswerState, FetchedAnswer, RowVerdict, VerdictSubject, WhyUntied};
+use waybill_store::answers::read::{
+    AnswerPart, AnswerState, FetchedAnswer, RefusalDecision, RowVerdict, VerdictSubject, WhyUntied,
+};
 
 use crate::standing::result_in_words;
 use crate::words::{bounded, counted, grouped, sentence, stopped};
@@ -173,10 +175,15 @@ pub fn verdict_in_words(verdict: &RowVerdict) -> (String, String) {
         (verdict.is_disputed, ", but also accepted"),
         (verdict.is_retried, ", retried"),
         (verdict.is_written_off, ", written off"),
+        (verdict.decision == Some(RefusalDecision::Delivered), ", but delivered in another file"),
         (verdict.is_unknown, ", but no row of the file has this id"),
     ];
     let remarks: String = remarks.into_iter().filter_map(|(applies, words)| applies.then_some(words)).collect();
-    let result = if verdict.code == MENTIONED { "undecided" } else { result_in_words(verdict.result) };
+    let result = match verdict.result {
+        _ if verdict.code == MENTIONED => "undecided",
+        AnswerResult::Refused if verdict.is_return => "returned",
+        other => result_in_words(other),
+    };
     (subject, format!("{result}{}{remarks}", in_parentheses(&verdict.code)))
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use time::OffsetDateTime;
+use uuid::Uuid;
 use waybill_rules::job::status::Status;
 use waybill_rules::zone::Zone;
 use waybill_store::{DestinationState, JobSearch};
@@ -38,14 +39,7 @@ pub fn parse(
                 continue;
             }
             kind @ ("partner" | "destination") => {
-                let is_meant = |one: &&DestinationState| {
-                    (if kind == "partner" { &one.partner } else { &one.name }).to_lowercase() == value.to_lowercase()
-                };
-                let meant: Vec<_> = destinations.iter().filter(is_meant).map(|one| one.id).collect();
-                if meant.is_empty() {
-                    return Err(format!("this tenant has no {kind} {value:?}"));
-                }
-                search.destinations.extend(meant);
+                search.destinations.extend(destinations_named(destinations, kind, &value)?);
                 continue;
             }
             "on" => range.on.replace(value).is_none(),
@@ -75,6 +69,16 @@ pub fn parse(
     search.text = Some(plain.join(" ")).filter(|text| !text.is_empty());
     search.ids = search.text.as_ref().filter(|text| text.len() >= 8).and_then(|text| ids::range(text).ok());
     Ok(search)
+}
+
+/// The destinations that `partner:` or `destination:` names. `kind` is that qualifier.
+pub(crate) fn destinations_named(all: &[DestinationState], kind: &str, name: &str) -> Result<Vec<Uuid>, String> {
+    let is_meant = |one: &&DestinationState| {
+        (if kind == "partner" { &one.partner } else { &one.name }).to_lowercase() == name.to_lowercase()
+            || ids::whole(name) == Some(one.id)
+    };
+    let meant: Vec<_> = all.iter().filter(is_meant).map(|one| one.id).collect();
+    if meant.is_empty() { Err(format!("this tenant has no {kind} {name:?}")) } else { Ok(meant) }
 }
 
 /// Describes how a search was interpreted.
@@ -137,7 +141,7 @@ pub fn completions(destinations: &[DestinationSummary]) -> Vec<String> {
 }
 
 /// Each word with its qualifier, which is empty if it has none. Quotes, also typographic ones, keep blanks and colons.
-fn terms(text: &str) -> Result<Vec<(String, String)>, String> {
+pub(crate) fn terms(text: &str) -> Result<Vec<(String, String)>, String> {
     if text.len() > MOST_BYTES {
         return Err(format!("a search has at most {MOST_BYTES} bytes"));
     }

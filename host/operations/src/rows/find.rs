@@ -7,16 +7,19 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::shown;
-use waybill_source::{RowLabel, RowSecret};
 use waybill_store::answers::read::{self as answers, UnmatchedRecords, VerdictOfRow};
+use waybill_store::rows::lists;
 use waybill_store::rows::owed::{self, RowStanding};
 use waybill_store::rows::records::{self, Record};
-use waybill_store::rows::search::{self, RowFacts, SearchColumn};
+use waybill_store::rows::search::{self, RowFacts};
 use waybill_store::{self as store, Pool, Timestamp};
 
 use super::history::{self, RowEvent};
-use super::keys::{self, Key, SPELLING};
-use super::story::{NextStep, Sources, StoryEntry};
+use super::keys::{self, SPELLING};
+use super::listed_row::RowOutcome;
+use super::matching::{self, Candidate, Matches};
+use super::story::{NextStep, Sources, StoryEntry, StoryKind};
+use super::values;
 use crate::error::OperationError;
 use crate::message::Message;
 use crate::row_words::{money, why_owed};
@@ -24,7 +27,7 @@ use crate::standing::Standings;
 use crate::words;
 
 /// One search describes at most this many rows.
-pub const MOST_FOUND: usize = 25;
+const MOST_FOUND: usize = 25;
 
 /// A row in one ledger.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -44,7 +47,7 @@ pub struct FoundRow {
     /// The query has another `row_key` now, or none, so this ledger filters out no rows.
     pub is_retired: bool,
     pub standing: Option<RowStanding>,
-    /// Its amount in its last file, such as `12.50 EUR`. Only the role downloader gets it.
+    /// The amount that it last had, such as `12.50 EUR`. Only the role downloader gets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub amount: Option<String>,
     /// The row's status, in words.
@@ -67,6 +70,17 @@ impl FoundRow {
         in_history.chain(self.story.iter().filter(|entry| entry.quoted.is_some()).filter_map(|entry| entry.job))
     }
 
+    pub fn outcome(&self) -> RowOutcome {
+        let last_file = self.history.iter().rev().find(|event| event.job.is_some());
+        let refusal = self.story.iter().rfind(|entry| matches!(entry.kind, StoryKind::Refusal | StoryKind::Return));
+        match RowOutcome::of(self.standing.unwrap_or(RowStanding::NotOnRecord), last_file.and_then(|one| one.verdict)) {
+            _ if self.arrived_twice => RowOutcome::DeliveredTwice,
+            _ if self.history.iter().any(|event| event.unmatched.is_some()) => RowOutcome::NeedsDecision,
+            RowOutcome::Refused if refusal.is_some_and(|entry| entry.kind == StoryKind::Return) => RowOutcome::Returned,
+            other => other,
+        }
+    }
+
     pub fn remove_content(&mut self) {
         self.amount = None;
         self.history.iter_mut().for_each(RowEvent::remove_content);
@@ -74,14 +88,6 @@ impl FoundRow {
             (entry.quoted, entry.reason_code) = (None, None);
         }
     }
-}
-
-/// A row that a search may mean.
-struct Candidate<'a> {
-    record: &'a Record,
-    id: Uuid,
-    name: String,
-    key: Option<Key>,
 }
 
 pub struct RowSearch<'a> {
@@ -94,21 +100,13 @@ pub struct RowSearch<'a> {
     pub id: Option<Uuid>,
 }
 
-/// Finds at least one row. A row that has never been in a file has an empty history.
-pub async fn find(pool: &Pool, wanted: &RowSearch<'_>) -> Result<Vec<FoundRow>, OperationError> {
+/// Finds at least one row, and counts those that match but are not described. A row that has never been in a file has
+/// an empty history.
+pub async fn find(pool: &Pool, wanted: &RowSearch<'_>) -> Result<(Vec<FoundRow>, u64), OperationError> {
     let mut all = records::of_tenant(pool, TenantId(wanted.tenant), wanted.destination).await?;
     all.retain(|record| wanted.query.is_none_or(|query| record.query == query));
-    let columns = search::columns(pool, &all.iter().map(|record| record.id).collect::<Vec<_>>()).await?;
-    let mut candidates = by_key(pool, &all, wanted.words).await?;
-    let typed: Vec<_> = candidates.iter().filter_map(|one| one.key.clone()).take(1).collect();
-    let ids: Vec<_> = candidates.iter().map(|one| one.id).collect();
-    let known = keys::known(pool, &ids).await?;
-    candidates.retain(|one| known.contains(&one.id));
-    for other in by_other_names(pool, &all, &columns, &wanted.words.join(" ")).await? {
-        if candidates.iter().all(|known| known.id != other.id) {
-            candidates.push(other);
-        }
-    }
+    let mut matches = matching::of_words(pool, &all, wanted.words).await?;
+    let mut candidates = std::mem::take(&mut matches.rows);
     if let Some(id) = wanted.id {
         candidates.retain(|one| one.id == id);
         let ledger = search::by_ledger(pool, &[id]).await?.pop().filter(|_| candidates.is_empty());
@@ -116,58 +114,15 @@ pub async fn find(pool: &Pool, wanted: &RowSearch<'_>) -> Result<Vec<FoundRow>, 
         candidates.extend(record.map(|record| Candidate { record, id, name: String::new(), key: None }));
     }
     candidates.sort_by_key(|one| one.record.is_retired);
+    let further = candidates.len().saturating_sub(MOST_FOUND) as u64;
     let mut found = Vec::new();
     for candidate in candidates.into_iter().take(MOST_FOUND) {
         found.extend(Box::pin(describe(pool, candidate)).await?);
     }
     if found.is_empty() {
-        return Err(not_found(&all, &columns, !typed.is_empty(), &keys::suggestion(pool, &all, &typed).await?));
+        return Err(not_found(pool, &all, &matches).await?);
     }
-    Ok(found)
-}
-
-async fn by_key<'a>(
-    pool: &Pool,
-    records: &'a [Record],
-    words: &[String],
-) -> Result<Vec<Candidate<'a>>, OperationError> {
-    let mut candidates = Vec::new();
-    for record in records {
-        for (key, id) in keys::resolve(pool, record, Vec::from_iter(keys::typed(&record.row_key, words))).await? {
-            let values: Vec<_> =
-                record.row_key.iter().zip(&key).map(|(column, value)| format!("{column}={value}")).collect();
-            candidates.push(Candidate { record, id, name: values.join(", "), key: Some(key) });
-        }
-    }
-    Ok(candidates)
-}
-
-/// The rows that have this text as a label, or in a column of `find_by`.
-async fn by_other_names<'a>(
-    pool: &Pool,
-    records: &'a [Record],
-    columns: &[SearchColumn],
-    text: &str,
-) -> Result<Vec<Candidate<'a>>, OperationError> {
-    let (mut terms, mut labels) = (HashMap::new(), HashMap::new());
-    let secrets: HashMap<_, _> = records.iter().map(|one| (one.id, (one, RowSecret::new(&one.secret.0)))).collect();
-    for SearchColumn { record, column, .. } in columns {
-        let Some((record, secret)) = secrets.get(record) else { continue };
-        let Some(column) = column else {
-            labels.insert(RowLabel::Word(text).digest(secret), (*record, format!("label {text}")));
-            continue;
-        };
-        let value = text.strip_prefix(column.as_str()).and_then(|rest| rest.strip_prefix('=')).unwrap_or(text);
-        terms.extend(secret.search_term(column, value).map(|term| (term, (*record, format!("{column}={value}")))));
-    }
-    let [of_terms, of_labels] = [&terms, &labels].map(|digests| digests.keys().copied().collect::<Vec<_>>());
-    let found = search::rows_with(pool, &of_terms, &of_labels, 100).await?.into_iter().filter_map(|(digest, id)| {
-        let (record, name) = terms.get(&digest).or(labels.get(&digest))?;
-        Some(Candidate { record, id, name: name.clone(), key: None })
-    });
-    let mut found: Vec<_> = found.collect();
-    found.sort_by_key(|one| (one.record.id, one.id));
-    Ok(found)
+    Ok((found, further))
 }
 
 /// `None` if the ledger no longer has the row.
@@ -181,7 +136,9 @@ async fn describe(pool: &Pool, row: Candidate<'_>) -> Result<Option<FoundRow>, O
     let (unmatched, mut verdicts) = (UnmatchedRecords::read(pool, &jobs, &[id]).await?, HashMap::new());
     for job in jobs.iter().copied() {
         let verdict = answers::verdict_of_row(pool, JobId(job), id).await?;
-        verdicts.insert(job, VerdictOfRow { unmatched: unmatched.about(JobId(job), id).cloned(), ..verdict });
+        let is_return = facts.findings.iter().any(|one| one.job == job && one.is_return);
+        let unmatched = unmatched.about(JobId(job), id).cloned();
+        verdicts.insert(job, VerdictOfRow { unmatched, is_return, ..verdict });
     }
     let sources = Sources {
         standing: now.standing,
@@ -211,12 +168,9 @@ async fn describe(pool: &Pool, row: Candidate<'_>) -> Result<Option<FoundRow>, O
         sentence += " This ledger is no longer in use, because the row_key, the source or the receiver has changed.";
     }
     history::add_verdicts(&mut history, &verdicts);
-    let amount = match jobs.last() {
-        Some(job) => {
-            search::amount_in_file(pool, JobId(*job), id).await?.map(|(amount, currency)| money(&amount, &currency))
-        }
-        None => None,
-    };
+    let is_hidden = name.is_empty() && lists::hides_values(pool, record.destination).await?;
+    let described = lists::describe(pool, &[id]).await?.pop().filter(|row| !is_hidden || values::needs_naming(row));
+    let amount = described.and_then(|row| Some(money(&row.amount?, &row.currency?)));
     Ok(Some(FoundRow {
         id,
         name,
@@ -247,15 +201,20 @@ fn unsent(subject: &str, facts: &RowFacts) -> String {
 }
 
 /// Says what a search can find, and since when.
-fn not_found(records: &[Record], columns: &[SearchColumn], has_fitted: bool, suggestion: &str) -> OperationError {
+pub(super) async fn not_found(
+    pool: &Pool,
+    records: &[Record],
+    matches: &Matches<'_>,
+) -> Result<OperationError, OperationError> {
     if records.is_empty() {
         let text = "No matching query has a row_key, so there is no ledger to search.";
-        return OperationError::not_found("NoRowKey", Message::new(text));
+        return Ok(OperationError::not_found("NoRowKey", Message::new(text)));
     }
+    let suggestion = keys::suggestion(pool, records, matches.typed_key.as_slice()).await?;
     let row_keys: HashMap<_, _> = records.iter().map(|record| (record.id, record.row_key.join(" and "))).collect();
     // Of several ledgers with the same column, the latest start counts, because all of them can find rows since then.
     let mut starts = BTreeMap::<_, Option<Timestamp>>::new();
-    for one in columns {
+    for one in &matches.columns {
         let name = one.column.as_ref().or(row_keys.get(&one.record));
         let start = starts.entry((one.column.is_some(), name)).or_default();
         *start = (*start).max(one.since);
@@ -265,7 +224,7 @@ fn not_found(records: &[Record], columns: &[SearchColumn], has_fitted: bool, sug
             since.map_or_else(|| "from the next file on".to_owned(), |since| format!("since {}", words::at(since.0)));
         Some(format!("{} ({since})", words::bounded((*name)?, 100)))
     });
-    let advice = match (has_fitted, starts.keys().any(|(is_other, _)| *is_other)) {
+    let advice = match (matches.typed_key.is_some(), starts.keys().any(|(is_other, _)| *is_other)) {
         (false, _) => "Give one value for each column of the key.".to_owned(),
         (true, true) => format!("{SPELLING} A balance makes older rows findable by the other columns too."),
         (true, false) => format!("{SPELLING} To find rows by another column, list it under the query's `find_by`."),
@@ -274,5 +233,5 @@ fn not_found(records: &[Record], columns: &[SearchColumn], has_fitted: bool, sug
         "The ledger has no such row.{suggestion} Rows can be found by {}. {advice}",
         keys::some_of(listed.collect::<Vec<_>>().into_iter())
     );
-    OperationError::not_found("NoSuchRow", Message::new(text))
+    Ok(OperationError::not_found("NoSuchRow", Message::new(text)))
 }

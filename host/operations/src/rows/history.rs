@@ -13,6 +13,7 @@ use waybill_store::answers::read::{UnmatchedRecord, VerdictOfRow};
 use waybill_store::rows::owed::RowStanding;
 use waybill_store::rows::records::{Fate, JobWithRow, RowDecision, RowEntry};
 
+use crate::titles;
 use crate::words::{self, counted};
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -144,11 +145,8 @@ pub(super) fn add_verdicts(history: &mut [RowEvent], verdicts: &HashMap<Uuid, Ve
 
 fn verdict_in_words(verdict: &VerdictOfRow) -> Option<String> {
     if verdict.code.as_deref() == Some(MENTIONED) {
-        let answer =
-            verdict.unmatched.as_ref().map(|record| format!(" (answer {})", record.answer)).unwrap_or_default();
-        return Some(format!(
-            "It is undecided: the partner's answer mentions it, but the reader reported no result for it{answer}."
-        ));
+        let text = "It is undecided: the partner's answer mentions it, but the reader reported no result for it.";
+        return Some(text.to_owned());
     }
     result_in_words(verdict)
         .into_iter()
@@ -160,7 +158,7 @@ pub(super) fn doubt_in_words(verdict: &VerdictOfRow) -> Option<String> {
     let record = verdict.unmatched.as_ref()?;
     let what = if record.is_possible_return { "A possible return" } else { "An unmatched record about it" };
     let name = words::bounded(&record.answer_name, 200);
-    Some(format!("{what} awaits a decision in {name} (answer {}).", record.answer))
+    Some(format!("{what} awaits a decision in {name}."))
 }
 
 pub(super) fn result_in_words(verdict: &VerdictOfRow) -> Option<String> {
@@ -175,6 +173,7 @@ pub(super) fn result_in_words(verdict: &VerdictOfRow) -> Option<String> {
             "has the file, but has not accepted or refused this row"
         }
         AnswerResult::Accepted => "accepted it",
+        AnswerResult::Refused if verdict.is_return => "returned it",
         AnswerResult::Refused => "refused it",
     };
     let code = verdict.code.as_ref().filter(|code| !code.is_empty() && says.strip_suffix(" it") != Some(code.as_str()));
@@ -197,9 +196,12 @@ pub(super) fn has_arrived_twice(entries: &[RowEntry]) -> bool {
 }
 
 fn carried(carrier: &JobWithRow) -> RowEvent {
-    let file = match &carrier.file {
-        Some(name) => format!("the file {name} of the delivery “{}”", carrier.delivery_key),
-        None => format!("the file of the delivery “{}”", carrier.delivery_key),
+    let own_key = &carrier.delivery_key;
+    let key = (!titles::is_generated(own_key)).then(|| format!(" of the delivery “{own_key}”"));
+    let file = match (carrier.file.as_ref().filter(|name| !titles::has_generated_key(name, own_key)), key) {
+        (Some(name), key) => format!("the file {name}{}", key.unwrap_or_default()),
+        (None, Some(key)) => format!("the file{key}"),
+        (None, None) => "a file".to_owned(),
     };
     let (state, sentence) = match (carrier.status.as_str(), carrier.fate) {
         _ if carrier.is_unconfirmed => {

@@ -1,17 +1,14 @@
-//! Reads the refused and invalid rows of a delivery, with their values.
+//! Reads the refused and invalid rows of a delivery.
 
 use std::collections::{BTreeMap, HashSet};
-use std::time::Duration;
+use std::ops::Range;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_plugin::Destination;
 use waybill_rows::RowValues;
-use waybill_rules::answers::codes;
-use waybill_rules::ids::{DestinationId, JobId, TenantId};
-use waybill_rules::job::model::Job;
-use waybill_rules::rows::RowRules;
+use waybill_rules::answers::{AnswerResult, codes};
+use waybill_rules::ids::TenantId;
 use waybill_rules::verbs::{Effect, Plan, Step};
 use waybill_source::RowSecret;
 use waybill_store::answers::read::{self, RowVerdict};
@@ -22,10 +19,11 @@ use waybill_store::{self as store, Pool};
 use waybill_uploads::Uploads;
 
 use super::keys::{Key, id_of};
+use super::listed_row::ListedRow;
+use super::values;
 use crate::action::JobRef;
 use crate::error::OperationError;
-use crate::jobs::{self, kept};
-use crate::message::Message;
+use crate::jobs;
 use crate::standing::Standings;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
@@ -56,94 +54,58 @@ impl ProblemRows {
         most: u16,
     ) -> Result<Self, OperationError> {
         let job = jobs::find(pool, job).await?;
-        let standings = Standings::read(pool, &[job.id]).await?;
-        let mut items = verdicts(pool, &standings.files(job.id), skip, most + 1).await?;
-        let next = (items.len() > most.into()).then(|| skip.saturating_add(most.into()).to_string());
+        let files = Standings::read(pool, &[job.id]).await?.files(job.id);
+        let end = skip.saturating_add(most.into());
+        let mut items = verdicts(pool, &files, skip..end.saturating_add(1), false).await?;
+        let next = (items.len() > most.into()).then(|| end.to_string());
         items.truncate(most.into());
-        for row in &mut items {
-            row.awaits_decision &=
-                standings.of_file_in(JobId(job.id), row.job).is_some_and(Standing::can_decide_by_row);
-        }
         let invalid = if skip == 0 { search::invalid_rows(pool, job.id).await? } else { Vec::new() };
         let records = records::of_tenant(pool, TenantId(job.tenant), Some(job.destination)).await?;
         let wanted = items.iter().filter_map(|row| row.id).collect();
-        let (values, keys) = (kept_values(pool, uploads, &job, &records, &wanted).await?, true_keys(&records, &items));
+        let values = values::kept(pool, uploads, job.id, &records, &wanted).await?;
+        let keys = true_keys(&records, &items);
         Ok(Self { items, next, invalid, values, keys, destination: job.destination })
     }
 
-    /// Adds the next page.
-    pub fn append(&mut self, more: Self) {
-        self.items.extend(more.items);
-        self.values.extend(more.values);
-        self.keys.extend(more.keys);
-        self.next = more.next;
-    }
-
-    pub fn ids_without_values(&self) -> Vec<Uuid> {
-        let all = self.items.iter().filter_map(|row| row.id).chain(self.invalid.iter().map(|row| row.id));
-        all.filter(|id| self.values.iter().all(|values| !values.rows.contains_key(id))).collect()
+    /// Its refused and invalid rows, as a table lists them.
+    pub fn lines(&self) -> Vec<ListedRow> {
+        let refused = self.items.iter().map(|row| ListedRow::refused(row, self.destination, &self.keys));
+        refused.chain(self.invalid.iter().map(|row| ListedRow::invalid(row, self.destination))).collect()
     }
 }
 
-async fn verdicts(pool: &Pool, files: &[Uuid], skip: u32, most: u16) -> Result<Vec<RowVerdict>, OperationError> {
-    let mut rows = read::not_accepted(pool, files, skip..skip.saturating_add(most.into()), false).await?;
+/// One page of what the answers to these jobs have not accepted.
+pub(super) async fn verdicts(
+    pool: &Pool,
+    files: &[Uuid],
+    page: Range<u32>,
+    with_whole_files: bool,
+) -> Result<Vec<RowVerdict>, OperationError> {
+    let mut rows = read::not_accepted(pool, files, page, with_whole_files).await?;
+    let open: HashSet<_> = rows.iter().filter(|row| row.awaits_decision).map(|row| row.job).collect();
+    let standings = Standings::read(pool, &Vec::from_iter(open)).await?;
     for row in &mut rows {
         row.reason_code = codes::explain(row.reader.as_deref(), &row.code, row.reason.as_deref());
         row.is_duplicate = codes::is_duplicate(row.reader.as_deref(), &row.code, row.reason.as_deref());
+        row.awaits_decision &= allows_decision_by_row(standings.of_file(row.job));
     }
     Ok(rows)
 }
 
+/// True if a person may decide about the refused rows of a file one by one. A file without any answer was refused as
+/// a whole, in an acknowledgment.
+pub(super) fn allows_decision_by_row(file: Option<&Standing>) -> bool {
+    file.is_none_or(|one| one.result != Some(AnswerResult::PartlyAccepted) || one.can_decide_by_row())
+}
+
 /// A partner may identify a row by a label or a line number. That counts as its key only if it hashes to the row's id.
-fn true_keys(records: &[Record], rows: &[RowVerdict]) -> BTreeMap<Uuid, Key> {
+pub(super) fn true_keys(records: &[Record], rows: &[RowVerdict]) -> BTreeMap<Uuid, Key> {
     let secrets: Vec<_> = records.iter().map(|record| RowSecret::new(&record.secret.0)).collect();
     let key_of = |row: &RowVerdict| {
         let (id, mut words) = (row.id?, row.row_key.iter().chain(&row.key));
         Some((id, words.find(|words| secrets.iter().any(|secret| id_of(secret, words) == id))?.clone()))
     };
     rows.iter().filter_map(key_of).collect()
-}
-
-async fn kept_values(
-    pool: &Pool,
-    uploads: &Uploads,
-    job: &Job,
-    records: &[Record],
-    wanted: &HashSet<Uuid>,
-) -> Result<Vec<RowValues>, OperationError> {
-    if wanted.is_empty() {
-        return Ok(Vec::new());
-    }
-    let tables = kept::rows_of_delivery(pool, uploads, job.id).await?;
-    let terms = store::registered_terms(pool, TenantId(job.tenant), DestinationId(job.destination)).await?;
-    let rules = terms.map(|terms| RowRules::from_stored(&terms.rules)).transpose()?.unwrap_or_default();
-    let mut all = Vec::new();
-    for record in records {
-        let own = tables.iter().filter(|table| table.query == record.query);
-        all.extend(own.map(|table| RowValues::kept(record, rules.queries.get(&record.query), table, wanted)));
-    }
-    all.retain(|values| !values.rows.is_empty());
-    Ok(all)
-}
-
-/// Reads these rows from the source, with the parameters of a job. Rows that its queries no longer return are left out.
-pub async fn current_values(
-    pool: &Pool,
-    destination: &Destination,
-    job: &Job,
-    ids: &[Uuid],
-    within: Duration,
-) -> Result<Vec<RowValues>, OperationError> {
-    let refuse = |why: String| OperationError::conflict("SourceUnreadable", Message::new(why));
-    let records = records::of_tenant(pool, TenantId(job.tenant), Some(destination.id)).await?;
-    let (mut all, until) = (Vec::new(), tokio::time::Instant::now() + within);
-    for wanted in search::by_ledger(pool, ids).await? {
-        let Some(record) = records.iter().find(|one| one.id == wanted.record && !one.is_retired) else { continue };
-        let read = tokio::time::timeout_at(until, RowValues::current(destination, record, &job.scope, &wanted)).await;
-        let read = read.map_err(|_| refuse(format!("The query took longer than {} seconds.", within.as_secs())))?;
-        all.push(read.map_err(|error| refuse(crate::words::sentence(&error.to_string())))?);
-    }
-    Ok(all)
 }
 
 /// How many of the refused rows that a plan sends again the partner has called duplicates.

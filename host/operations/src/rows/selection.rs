@@ -17,7 +17,7 @@ use crate::error::OperationError;
 use crate::message::Message;
 use crate::words::{counted, grouped};
 
-const MOST_SELECTED: usize = 10_000;
+pub const MOST_SELECTED: usize = 10_000;
 
 pub struct Selection {
     /// Each row's key if it was named by that, and the id that it would have in each of the destination's ledgers.

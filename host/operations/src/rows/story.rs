@@ -12,13 +12,14 @@ use waybill_rules::answers::mentions::MENTIONED;
 use waybill_rules::stored_text::split_remark_on_amounts;
 use waybill_store::Timestamp;
 use waybill_store::answers::read::VerdictOfRow;
-use waybill_store::answers::summaries::SilenceState;
+use waybill_store::answers::summaries::{SilenceState, Standing};
 use waybill_store::decisions::{Decision, DecisionKind};
 use waybill_store::rows::owed::{RowStanding, WhyOwed};
 use waybill_store::rows::records::JobWithRow;
 use waybill_store::rows::search::{RowFacts, RowFinding};
 
 use super::history::{RowEvent, RowState, doubt_in_words, result_in_words};
+use super::problems::allows_decision_by_row;
 use crate::decisions::{self, with_reason};
 use crate::row_words::why_owed;
 use crate::standing::Standings;
@@ -219,10 +220,10 @@ impl Sources<'_> {
             }
             (RowStanding::Owed | RowStanding::InDoubt, Some(owed)) if owed.why.needs_person() => {
                 let place = if owed.job.is_some() { "its job" } else { "the partner's balance" };
-                step(
-                    &format!("It is {}, so it is not sent until you decide. See {place}.", why_owed(owed.why)),
-                    owed.job,
-                )
+                let or_else = if owed.job.is_some() { " If only this row must not be sent, give it up." } else { "" };
+                let advice =
+                    format!("It is {}, so it is not sent until you decide. See {place}.{or_else}", why_owed(owed.why));
+                Some(NextStep { can_give_up: owed.job.is_some(), ..step(&advice, owed.job)? })
             }
             (RowStanding::Owed, _) => step(
                 "Wait for the next file, which has the row if the query returns it and no row that it belongs to needs \
@@ -274,11 +275,12 @@ impl Sources<'_> {
     }
 
     fn after_refusal(&self, job: Uuid) -> Option<NextStep> {
-        let can_decide = self.standings.of_file(job)?.can_decide_by_row();
+        let file = self.standings.of_file(job);
+        let can_decide = allows_decision_by_row(file);
         let is_duplicate = |one: &RowFinding| {
             one.job == job && codes::is_duplicate(one.reader.as_deref(), &one.code, one.reason.as_deref())
         };
-        let advice = if !can_decide {
+        let advice = if !file.is_some_and(Standing::can_decide_by_row) {
             "Decide at its job, which says what to check first."
         } else if self.facts.findings.iter().any(is_duplicate) {
             "The partner calls it a duplicate, so ask whether they have processed it before. If they have, give it up. \

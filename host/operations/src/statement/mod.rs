@@ -58,9 +58,7 @@ pub async fn read(
         None => explain::zone(pool, tenant, destination).await?,
     };
     let (now, state) = (store::clock(pool).await?, store::destination_state(pool, destination).await?);
-    let (first, time) = month_of(month, &zone, now).ok_or_else(|| {
-        OperationError::invalid(format!("{:?} is not a valid month; use 2026-12 or last", month.unwrap_or_default()))
-    })?;
+    let (first, time) = self::month(month, &zone, now)?;
     let is_over = time.end <= now;
     let files =
         statements::files_between(pool, destination, time, MOST_DELIVERIES, by_run).await?.ok_or_else(|| {
@@ -104,6 +102,16 @@ fn first_day(month: &str) -> Option<Date> {
 }
 
 /// The first day of a month, and its time.
+pub(crate) fn month(
+    typed: Option<&str>,
+    zone: &Zone,
+    now: OffsetDateTime,
+) -> Result<(Date, std::ops::Range<OffsetDateTime>), OperationError> {
+    month_of(typed, zone, now).ok_or_else(|| {
+        OperationError::invalid(format!("{:?} is not a valid month; use 2026-12 or last", typed.unwrap_or_default()))
+    })
+}
+
 fn month_of(typed: Option<&str>, zone: &Zone, now: OffsetDateTime) -> Option<(Date, std::ops::Range<OffsetDateTime>)> {
     let current = zone.at(now).date().first_of_month();
     let first = match typed {

@@ -1,14 +1,16 @@
 //! `waybill job answers`: what the partner has answered to a job, and which rows they have not accepted.
 
+use crate::cli::row_table;
 use serde::Serialize;
 use uuid::Uuid;
 use waybill_api::requests::answers::{ListAnswersOfJob, ListNotices};
 use waybill_api::requests::fields::Limit;
-use waybill_api::requests::problem_rows::{ListRefusedRows, ReadRowValues};
+use waybill_api::requests::row_lists::{ListRefusedRows, ReadRowValues};
 use waybill_operations::answers::{AnswersOfJob, part_in_words, result_of_part};
 use waybill_operations::row_words::money;
-use waybill_operations::rows::{ProblemLine, ProblemRows, ProblemTable};
+use waybill_operations::rows::{ListedRow, ProblemRows, RowsTable, TableLine};
 use waybill_operations::words::bounded;
+use waybill_store::rows::owed::WhyOwed;
 
 use crate::cli::arguments::{By, OneJob, Tenant};
 use crate::cli::backend::Backend;
@@ -43,6 +45,8 @@ struct Report {
     answered: AnswersOfJob,
     /// Null if no row is refused, undecided or invalid, or if the caller may not see them.
     rows: Option<ProblemRows>,
+    #[serde(skip)]
+    table: Option<RowsTable>,
     /// Why the source database could not supply the values of some rows.
     #[serde(skip_serializing_if = "Option::is_none")]
     values_not_shown: Option<String>,
@@ -57,31 +61,29 @@ impl Answers {
         let Self { target, limit, cursor, csv, by } = self;
         let answered = backend.ask(&target.tenant, None, ListAnswersOfJob { job: target.job }).await?;
         let job = answered.job.id;
-        let read = |limit, cursor| {
-            backend.ask(
-                &target.tenant,
-                Some(&by),
-                ListRefusedRows { job: job.to_string(), limit: Limit(limit), cursor },
-            )
-        };
         if csv {
-            let mut rows = read(500, None).await?;
-            while let Some(cursor) = rows.next.take() {
-                rows.append(read(500, Some(cursor)).await?);
-            }
-            if let Some(why) = add_values(backend, &target.tenant, &by, &mut rows, job).await {
-                output.notice(&format!("Some values are missing. {why}"));
-            }
-            output::file(&ProblemTable::of(&rows).csv())?;
-            return Ok(Ended::Done);
+            let is_wanted = |row: &ListedRow| row.why_owed.is_none_or(|why| why == WhyOwed::Bad);
+            return row_table::print_csv(backend, output, (&target.tenant, Some(&by)), format!("job:{job}"), is_wanted)
+                .await;
         }
-        let mut report =
-            Report { answered, rows: None, values_not_shown: None, rows_not_shown: None, notices: Vec::new() };
+        let mut report = Report {
+            answered,
+            rows: None,
+            table: None,
+            values_not_shown: None,
+            rows_not_shown: None,
+            notices: Vec::new(),
+        };
         let names_rows = report.answered.standing.as_ref().is_some_and(|standing| standing.has_rows_to_list);
-        match read(limit, cursor).await {
+        let request = ListRefusedRows { job: job.to_string(), limit: Limit(limit), cursor };
+        match backend.ask(&target.tenant, Some(&by), request).await {
             Ok(rows) if !names_rows && rows.invalid.is_empty() => {}
             Ok(mut rows) => {
-                report.values_not_shown = add_values(backend, &target.tenant, &by, &mut rows, job).await;
+                let requests = ReadRowValues::missing_in(&rows.lines(), &rows.values, None, Some(WAIT_SECONDS));
+                let current = row_table::current_values(backend, (&target.tenant, Some(&by)), requests).await;
+                report.table = Some(RowsTable::of(rows.lines(), &rows.values, &current));
+                report.values_not_shown = current.why_incomplete;
+                rows.values.extend(current.values);
                 report.rows = Some(rows);
             }
             Err(error) => report.rows_not_shown = Some(why_not_shown(error)?).filter(|_| names_rows),
@@ -104,19 +106,11 @@ impl Answers {
     }
 }
 
-/// Adds the values that were not kept, and says why if they cannot be read. The list is still useful without them.
-async fn add_values(backend: &Backend, tenant: &Tenant, by: &By, rows: &mut ProblemRows, job: Uuid) -> Option<String> {
-    match backend.ask(tenant, Some(by), ReadRowValues::missing_in(rows, job, Some(WAIT_SECONDS))?).await {
-        Ok(current) => rows.values.extend(current.values),
-        Err(error) => return Some(format!("{error:#}")),
-    }
-    None
-}
-
-fn line_in_words(columns: &[String], line: &ProblemLine) -> String {
-    let amount = line.amount.as_ref().map(|(amount, currency)| format!("  {}", money(amount, currency)));
-    let meaning = (!line.meaning.is_empty()).then(|| format!("{}: {}", line.code, line.meaning));
-    let reason = (!line.reason.is_empty()).then(|| bounded(&line.reason, 600));
+fn line_in_words(columns: &[String], line: &TableLine) -> String {
+    let row = &line.row;
+    let amount = row.amount.as_ref().map(|amount| format!("  {}", money(amount, &row.currency)));
+    let meaning = (!row.meaning.is_empty()).then(|| format!("{}: {}", row.code, row.meaning));
+    let reason = (!row.reason.is_empty()).then(|| bounded(&row.reason, 600));
     let values = columns
         .iter()
         .zip(&line.values)
@@ -124,7 +118,7 @@ fn line_in_words(columns: &[String], line: &ProblemLine) -> String {
         .map(|(name, value)| format!("{name}={value}"));
     let values =
         values.reduce(|all, next| format!("{all}, {next}")).map(|all| format!("{all} ({})", line.origin_of_values()));
-    let first = format!("  {}{}  {}", bounded(&line.name, 400), amount.unwrap_or_default(), line.status);
+    let first = format!("  {}{}  {}", bounded(row.shown_name(), 400), amount.unwrap_or_default(), row.status);
     let first = reason.iter().fold(first, |text, reason| format!("{text}: {reason}"));
     meaning.into_iter().chain(values).fold(first, |text, more| format!("{text}\n      {more}"))
 }
@@ -137,11 +131,10 @@ impl Report {
             format!("{}  {name}: {says} (answer {})", one.fetched_at, one.answer)
         });
         paragraphs.extend(answers.reduce(|lines, line| lines + "\n" + &line));
-        if let Some(rows) = self.rows.as_ref().filter(|rows| !(rows.items.is_empty() && rows.invalid.is_empty())) {
-            let table = ProblemTable::of(rows);
+        if let Some((rows, table)) = self.rows.as_ref().zip(self.table.as_ref().filter(|one| !one.lines.is_empty())) {
             let lines = table.lines.iter().map(|line| line_in_words(&table.columns, line));
             paragraphs.push(lines.fold("Not accepted:".to_owned(), |lines, line| lines + "\n" + &line));
-            paragraphs.extend(table.note_on_values(self.values_not_shown.as_deref()));
+            paragraphs.extend(table.note.clone());
             paragraphs.extend(rows.next.as_ref().map(|next| format!("There are more rows. Add --cursor {next}")));
         }
         paragraphs.extend(self.rows_not_shown.as_ref().map(|why| format!("The rows are not shown, because {why}.")));

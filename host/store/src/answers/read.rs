@@ -396,6 +396,9 @@ pub struct VerdictOfRow {
     /// The caller adds it from [`UnmatchedRecords`].
     #[serde(skip)]
     pub unmatched: Option<UnmatchedRecord>,
+    /// The refusal is a return. The caller adds that from the findings about the row.
+    #[serde(skip)]
+    pub is_return: bool,
     pub silence: Option<Silence>,
     /// `None` if the partner has not answered.
     pub result: Option<AnswerResult>,

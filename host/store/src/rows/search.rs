@@ -6,7 +6,6 @@ use sqlx::types::Json;
 use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
-use waybill_rules::ids::JobId;
 
 use super::owed::WhyOwed;
 use crate::database::error::StoreError;
@@ -117,18 +116,6 @@ pub async fn facts(pool: &Pool, key: Uuid) -> Result<RowFacts, StoreError> {
         key
     );
     Ok(run!(pool, "describe_row", query.fetch_one)?.0)
-}
-
-/// The amount and the currency that a row had in a job's file.
-pub async fn amount_in_file(pool: &Pool, JobId(job): JobId, key: Uuid) -> Result<Option<(String, String)>, StoreError> {
-    let query = sqlx::query!(
-        "-- store::row_in_file
-         SELECT amount, currency FROM row_in_file($1, $2)",
-        job,
-        key
-    );
-    let row = run!(pool, "row_in_file", query.fetch_one)?;
-    Ok(row.amount.zip(row.currency))
 }
 
 /// A row that was left out of a file, because the builder fails on it.

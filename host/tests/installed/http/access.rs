@@ -12,7 +12,7 @@ use waybill_tests::{ApiHost, Proxy, SftpPartner, extra_tool};
 const NEEDS: [(&str, &str); 9] = [
     (
         "reader",
-        "job.answers answer.list answer.show row.find row.look_up day.show day.by_tenant day.last_days installation.attention installation.advice installation.concerns job.statistics destination.show destination.show_setup destination.statement schedule.list destination.serial job.list job.show job.explain job.receipt job.events job.history job.files event.follow destination.list destination.show_standing_order installation.tenants access.whoami",
+        "job.answers answer.list answer.show row.find row.list row.look_up day.show day.by_tenant day.last_days installation.attention installation.advice installation.concerns job.statistics destination.show destination.show_setup destination.statement schedule.list destination.serial job.list job.show job.explain job.receipt job.events job.history job.files event.follow destination.list destination.show_standing_order installation.tenants access.whoami",
     ),
     (
         "reader*",

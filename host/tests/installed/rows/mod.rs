@@ -7,6 +7,7 @@ mod crossed;
 mod decisions;
 mod giving_up;
 mod keys;
+mod lists;
 mod moving;
 mod ordinary;
 mod owed;

@@ -12,7 +12,7 @@ use crate::http::console::browse;
 const AMOUNTS: &str = "amount = 'amount'\ncurrency = 'EUR'\nrow_key =";
 
 /// Four payments with payees and order numbers, to a bank that answers with status reports.
-async fn bank(find_by: &str, rules: &str) -> anyhow::Result<SftpPartner> {
+pub(super) async fn bank(find_by: &str, rules: &str) -> anyhow::Result<SftpPartner> {
     let acme = payments(&[KEEPS], "once", rules).await?;
     sql(&acme, "INSERT INTO source.payments VALUES (3), (4); UPDATE source.payments SET amount = 10 * id");
     sql(&acme, "ALTER TABLE source.payments ADD payee text, ADD number text");
@@ -24,7 +24,7 @@ async fn bank(find_by: &str, rules: &str) -> anyhow::Result<SftpPartner> {
 }
 
 /// The bank refuses these payments of a file, each with its code, and accepts the others.
-async fn refuse(acme: &SftpPartner, key: &str, status: &str, refusals: &[(u32, &str)]) -> anyhow::Result<()> {
+pub(super) async fn refuse(acme: &SftpPartner, key: &str, status: &str, refusals: &[(u32, &str)]) -> anyhow::Result<()> {
     let refusal = |all: String, (id, code): &(u32, &str)| {
         format!(
             "{all}<TxInfAndSts><OrgnlEndToEndId>{id}</OrgnlEndToEndId><TxSts>RJCT</TxSts>\
