@@ -200,4 +200,4 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
 $$;
 COMMENT ON FUNCTION rows_with_label IS
     'Returns the key digests of the rows that have a label, among its latest 100 uses.';
-GRANT EXECUTE ON FUNCTION rows_with_label TO waybill_api;
+GRANT EXECUTE ON FUNCTION rows_with_label TO waybill_api, waybill_worker;

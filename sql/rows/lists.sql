@@ -17,7 +17,7 @@ $$;
 COMMENT ON FUNCTION hides_row_values IS
     'True if a destination encrypts its files and keeps no clear text. Nobody can read such a file through Waybill, so '
     'the values of its rows are not shown either, except for those that identify a row which needs a person.';
-GRANT EXECUTE ON FUNCTION hides_row_values TO waybill_api;
+GRANT EXECUTE ON FUNCTION hides_row_values TO waybill_api, waybill_worker;
 
 CREATE FUNCTION files_of_delivery(of_job uuid) RETURNS SETOF uuid
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
@@ -168,4 +168,4 @@ END $$;
 COMMENT ON FUNCTION describe_listed_rows IS
     'Describes the latest version of those of these rows that a ledger knows. RowInLedger in '
     'host/store/src/rows/lists.rs describes the fields.';
-GRANT EXECUTE ON FUNCTION describe_listed_rows TO waybill_api;
+GRANT EXECUTE ON FUNCTION describe_listed_rows TO waybill_api, waybill_worker;

@@ -30,7 +30,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     FROM unnest(terms) AS wanted, LATERAL (SELECT key FROM row_search_terms WHERE term = wanted LIMIT max_rows) AS found
 $$;
 COMMENT ON FUNCTION rows_with_terms IS 'Returns the key digests of up to max_rows rows for each of these search terms.';
-GRANT EXECUTE ON FUNCTION rows_with_terms TO waybill_api;
+GRANT EXECUTE ON FUNCTION rows_with_terms TO waybill_api, waybill_worker;
 
 CREATE FUNCTION batches_with_row(key_digest uuid) RETURNS SETOF row_batches
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off

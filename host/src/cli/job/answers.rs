@@ -2,7 +2,6 @@
 
 use crate::cli::row_table;
 use serde::Serialize;
-use uuid::Uuid;
 use waybill_api::requests::answers::{ListAnswersOfJob, ListNotices};
 use waybill_api::requests::fields::Limit;
 use waybill_api::requests::row_lists::{ListRefusedRows, ReadRowValues};
@@ -12,10 +11,10 @@ use waybill_operations::rows::{ListedRow, ProblemRows, RowsTable, TableLine};
 use waybill_operations::words::bounded;
 use waybill_store::rows::owed::WhyOwed;
 
-use crate::cli::arguments::{By, OneJob, Tenant};
+use crate::cli::arguments::{By, OneJob};
 use crate::cli::backend::Backend;
 use crate::cli::notices::{NoticeList, why_not_shown};
-use crate::cli::output::{self, Ended, Output};
+use crate::cli::output::{Ended, Output};
 
 /// The notices of further answers are only counted.
 const MOST_NOTICE_LISTS: usize = 20;

@@ -57,7 +57,7 @@ async fn a_reversed_and_repeated_booking_is_not_counted_as_a_return() -> anyhow:
         .replace("CRDT</CdtDbtInd>", "CRDT</CdtDbtInd><RvslInd>true</RvslInd>");
     let id = answer(&acme, "return-1.xml", entries).await?;
     assert_eq!((state(&acme, "first").as_str(), acme.count("answers WHERE needs_person")), ("delivered", 1));
-    acme.run("waybill row find R-1001").says(0, &[POSSIBLE, "reversal without a reason"]).omits(&["refused it"]);
+    acme.run("waybill row find R-1001").says(0, &[POSSIBLE, "reversal without a reason"]).omits(&["returned it"]);
     acme.explain("first").says(0, &[POSSIBLE]).omits(&["job retry"]);
 
     acme.ok(&format!("waybill answer dismiss {id} --reason 'the bank booked it again'"));
@@ -87,7 +87,7 @@ async fn a_credit_that_quotes_our_id_only_in_its_text_needs_a_person() -> anyhow
     assert_eq!(acme.count("answers WHERE needs_person"), 1);
     acme.run("waybill row find R-1002").says(0, &[POSSIBLE, "EREF+R-1002", "only R-1002 in the entry's text"]);
     acme.ok(&format!("waybill answer tie {id} --job first --reason asked"));
-    acme.run("waybill row find R-1002").says(0, &["refused it"]).omits(&[POSSIBLE]);
+    acme.run("waybill row find R-1002").says(0, &["returned it"]).omits(&[POSSIBLE]);
 
     let without_details =
         notification(&["CRDT XTND NTAV 30"]).replace("</Ntry>", "<AddtlNtryInf>Return of 2027.</AddtlNtryInf></Ntry>");
@@ -137,7 +137,7 @@ async fn an_ach_return_with_an_altered_id_is_shown_on_the_payment_that_has_its_t
     acme.run("waybill row find R-1002").says(0, &[POSSIBLE, "091000010000002, 001002"]);
     acme.ok("waybill row find R-1001").omits(&[POSSIBLE]);
     acme.ok(&format!("waybill answer tie {id} --job first --reason 'the bank has padded the id'"));
-    acme.run("waybill row find R-1002").says(0, &["refused it (R23)"]);
+    acme.run("waybill row find R-1002").says(0, &["returned it (R23)"]);
     Ok(())
 }
 
@@ -154,7 +154,7 @@ async fn payments_with_uuid_keys_are_matched_and_an_unknown_id_is_reported_as_un
     answer(&acme, "status-1.xml", status(&[&one])).await?;
     acme.run(&format!("waybill row find {UUID}1")).says(0, &["refused it (RJCT)"]);
     answer(&acme, "return-1.xml", notification(&[&format!("CRDT ICDT RRTN 20 {two}")])).await?;
-    acme.run(&format!("waybill row find {two}")).says(0, &["refused it (RRTN)"]);
+    acme.run(&format!("waybill row find {two}")).says(0, &["returned it (RRTN)"]);
     assert_eq!(acme.count("answers WHERE needs_person"), 0);
 
     answer(&acme, "status-2.xml", status(&[&one, "X-7"])).await?;
@@ -222,6 +222,6 @@ async fn a_return_with_our_id_in_capitals_is_a_possible_one_and_matching_it_show
     acme.run(&format!("{tie} --dry-run")).says(0, &["Nothing was changed", "cannot be undone", "1 of 2"]);
     row().says(0, &[POSSIBLE]);
     acme.run(&tie).says(0, &["1 of 2"]);
-    row().says(0, &["refused it"]).omits(&[POSSIBLE]);
+    row().says(0, &["returned it"]).omits(&[POSSIBLE]);
     Ok(())
 }

@@ -73,7 +73,7 @@ async fn an_ach_return_after_two_months_shows_on_its_payment() -> anyhow::Result
     acme.run("waybill answer fetch acme --wait");
     for word in ["R-1001", "091000010000001"] {
         acme.run(&format!("waybill row find {word}"))
-            .says(0, &["first.csv", "refused it (R23)", "REFUSED BY RECEIVER"]);
+            .says(0, &["first.csv", "returned it (R23)", "REFUSED BY RECEIVER"]);
     }
     acme.ok("waybill row find R-1002").omits(&["refused"]);
     acme.until("waybill partner balance acme", "1 refused (total 10.00 USD)").await?;
@@ -130,7 +130,7 @@ async fn the_only_payment_of_an_accepted_file_is_returned_and_a_change_to_its_ro
     acme.run("waybill row find R-1001").says(0, &["accepted it"]);
     answer(&acme, "return-1.xml", example("sepa/tests/answers/return.xml").replace("EUR\">1200.10", "USD\">10"))
         .await?;
-    acme.run("waybill row find R-1001").says(0, &["refused it (AC06)"]);
+    acme.run("waybill row find R-1001").says(0, &["returned it (AC06)"]);
 
     sql(&acme, "UPDATE source.payments SET purpose = 'Returned'");
     acme.delivered("second").await?;

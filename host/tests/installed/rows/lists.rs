@@ -25,7 +25,18 @@ async fn finance_lists_a_suppliers_payments_and_retries_all_refusals_with_one_co
         let rows = format!("SELECT id, id, now(), {payee}, 'PO-' || id FROM generate_series({ids}) AS id");
         sql(&acme, &format!("INSERT INTO source.payments {rows}"));
     };
-    let code = |id: u32| (id, if id <= 170 { "AC04" } else if id <= 195 { "AC06" } else { "AM05" });
+    let code = |id: u32| {
+        (
+            id,
+            if id <= 170 {
+                "AC04"
+            } else if id <= 195 {
+                "AC06"
+            } else {
+                "AM05"
+            },
+        )
+    };
     add("5, 150");
     acme.delivered("monday").await?;
     refuse(&acme, "monday", "PART", &(1..150).map(code).collect::<Vec<_>>()).await?;
@@ -59,7 +70,8 @@ async fn a_row_that_was_refused_twice_is_written_off_once() -> anyhow::Result<()
     assert_eq!(totals(&acme, "state:refused"), (3, "50".to_owned()));
     assert_eq!(totals(&acme, "state:open").0, 0);
     let written_off = list(&acme, "state:written-off");
-    let reasons: Vec<_> = written_off["items"].as_array().unwrap().iter().map(|row| &row["write_off"]["reason"]).collect();
+    let reasons: Vec<_> =
+        written_off["items"].as_array().unwrap().iter().map(|row| &row["write_off"]["reason"]).collect();
     assert_eq!(reasons, ["canceled", "old"]);
     let month = written_off["items"][0]["at"].as_str().unwrap().get(..7).unwrap();
     assert_eq!(totals(&acme, &format!("state:written-off month:{month}")), (2, "30".to_owned()));

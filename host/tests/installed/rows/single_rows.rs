@@ -24,7 +24,12 @@ pub(super) async fn bank(find_by: &str, rules: &str) -> anyhow::Result<SftpPartn
 }
 
 /// The bank refuses these payments of a file, each with its code, and accepts the others.
-pub(super) async fn refuse(acme: &SftpPartner, key: &str, status: &str, refusals: &[(u32, &str)]) -> anyhow::Result<()> {
+pub(super) async fn refuse(
+    acme: &SftpPartner,
+    key: &str,
+    status: &str,
+    refusals: &[(u32, &str)],
+) -> anyhow::Result<()> {
     let refusal = |all: String, (id, code): &(u32, &str)| {
         format!(
             "{all}<TxInfAndSts><OrgnlEndToEndId>{id}</OrgnlEndToEndId><TxSts>RJCT</TxSts>\
