@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use waybill_api::ENDPOINTS;
 use waybill_api::requests::audit::ExportAudit;
 use waybill_api::requests::fields::Limit;
+use waybill_operations::rows::RowFilter;
 use waybill_operations::words::{counted, sentence};
 use waybill_operations::{OperationError, audit, times};
 use waybill_rules::verbs::Rows;
@@ -171,14 +172,15 @@ fn reason(entry: &AuditEntry) -> Cell {
     )
 }
 
-/// The count of a write-off leads to the written-off rows of its job, or else of its destination.
+/// The count of a write-off leads to its destination's write-offs of that day. The ledger does not link a row that was in
+/// no delivered file to the job at which it was written off.
 fn rows(visit: &Visit<'_>, entry: &AuditEntry) -> Cell {
     let count = entry.rows.map(i64::unsigned_abs);
-    let owner = entry.job.map(|job| format!("job:{job}"));
-    let owner = owner.or_else(|| Some(format!("partner:{}", entry.destination_name.as_ref()?)));
-    match (entry.decision, entry.tenant, owner) {
-        (Some(DecisionClass::WriteOff), Some(tenant), Some(owner)) if count.is_some() => {
-            let to = visit.within(tenant).link("/rows", &[("q", &format!("{owner} state:written-off"))]);
+    match (entry.decision, entry.tenant, &entry.destination_name) {
+        (Some(DecisionClass::WriteOff), Some(tenant), Some(destination)) if count.is_some() => {
+            let day = visit.preferences.zone.at(entry.recorded_at.0).date().to_string();
+            let search = RowFilter::default().with("destination", destination).with("state", "written-off");
+            let to = visit.within(tenant).rows_link(&search.with("on", &day).to_string());
             Cell::new("", html! { a href=(to) { (counted(count.unwrap_or_default(), "row")) } })
         }
         _ => Cell::text(&count.map(|count| counted(count, "row")).unwrap_or_default()),

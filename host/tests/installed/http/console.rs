@@ -7,7 +7,8 @@ use waybill_tests::{ApiHost, Installation, SftpPartner, extra_tool, repository};
 #[track_caller]
 pub fn browse(installation: &Installation, address: &str, token: &str, flows: &str) {
     let tools = extra_tool("target/tools/node");
-    installation.ok(&format!("{tools}/node {tools}/browser.js '{address}' {token} {flows}"));
+    let pictures = std::env::var("SCREENSHOTS").unwrap_or_default();
+    installation.ok(&format!("SCREENSHOTS='{pictures}' {tools}/node {tools}/browser.js '{address}' {token} {flows}"));
 }
 
 #[track_caller]
