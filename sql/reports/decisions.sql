@@ -112,4 +112,18 @@ COMMENT ON FUNCTION figures_of_request IS
     'Returns the `figures` for the audit entry of a decision about a file, before it takes effect: the number of rows '
     'and their sums. For a retry or a give-up they cover the owed rows, if the ledger has any. Returns null for other '
     'requests, and if no file was built.';
-GRANT EXECUTE ON FUNCTION figures_of_request TO waybill_api, waybill_corrector, waybill_worker;
+GRANT EXECUTE ON FUNCTION figures_of_request TO waybill_api, waybill_corrector, waybill_reader, waybill_worker;
+
+CREATE FUNCTION figures_to_record(tenant uuid, action text, target text) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    figures jsonb := figures_of_request(tenant, action, target);
+BEGIN
+    IF figures IS NULL THEN
+        RETURN NULL;
+    END IF;
+    RETURN figures - ARRAY(SELECT 'sums' FROM export_jobs AS job WHERE id = target::uuid AND run_of(job) IS NOT NULL);
+END $$;
+COMMENT ON FUNCTION figures_to_record IS
+    'Returns figures_of_request, but without `sums` for a piece, whose amount must not outlast a purge.';
+GRANT EXECUTE ON FUNCTION figures_to_record TO waybill_api, waybill_corrector, waybill_worker;

@@ -2,7 +2,8 @@
 -- each of them, whichever request has made it, and even if that request is interrupted later.
 --
 -- These entries are not requests, and have no `origin`. Their `figures` count the rows and sum their amounts by
--- currency. They never have a row's key or values.
+-- currency. They never have a row's key or values. The amount of a piece must not outlast a purge, so its entries lack
+-- `sums`, which are read from the ledger when they are listed.
 
 CREATE FUNCTION amounts_of_owed_rows(keys uuid[]) RETURNS TABLE (key uuid, amount numeric, currency text)
 LANGUAGE sql STABLE AS $$
@@ -88,6 +89,7 @@ LANGUAGE sql AS $$
                'job', of_job,
                'stated', jsonb_strip_nulls(jsonb_build_object('rows', written_off)),
                'figures', figures_of_entries(of_batch, in_chunk)
+                   - ARRAY(SELECT 'sums' FROM export_jobs AS job WHERE id = of_job AND run_of(job) IS NOT NULL)
            )
     FROM row_records AS ledger
     JOIN destinations ON destinations.id = destination_id,

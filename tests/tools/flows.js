@@ -212,7 +212,7 @@ export async function auditor(page) {
   assert.equal((await download(page)).match(/"Write-off",\d,\d+,"EUR",0\r\n/g).length, 6);
   for (const action of ['decisions', 'all']) {
     await page.goto(`/audit?action=${action}`);
-    const links = await page.locator('tbody a:not([href^="/rows?"])').evaluateAll((all) => all.map((link) => link.href));
+    const links = await page.locator('tbody a').evaluateAll((all) => all.map((link) => link.href));
     for (const link of new Set(links)) assert.equal((await page.request.get(link)).status(), 200, link);
   }
 }

@@ -136,7 +136,7 @@ pub async fn record_with_statements(
         INSERT INTO audit (tenant_id, actor, action, target, detail, origin, request_id, outcome)
         SELECT $1, $2, $3, left($4, 200),
                jsonb_build_object('reason', $5::text, 'stated', $9::jsonb)
-                   || jsonb_strip_nulls(jsonb_build_object('figures', CASE WHEN $8::text IS NULL THEN figures_of_request($1, $3, $4) END)),
+                   || jsonb_strip_nulls(jsonb_build_object('figures', CASE WHEN $8::text IS NULL THEN figures_to_record($1, $3, $4) END)),
                $6, $7, $8
         RETURNING id",
         entry.tenant,

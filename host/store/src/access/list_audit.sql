@@ -83,10 +83,17 @@ SELECT shown.id AS "id!", recorded_at AS "recorded_at!", tenant_id AS tenant, ac
                     ORDER BY event.id LIMIT 1) END,
                 '{}') AS "stated!: Json<BTreeMap<String, String>>"
 FROM shown
--- Versions before 0.7.0 stored no figures, but the ledger has the rows until they are purged.
+-- No sums are stored for a piece, and versions before 0.7.0 stored no figures. The ledger has them until a purge.
 CROSS JOIN LATERAL (
-    SELECT coalesce(detail -> 'figures', CASE WHEN action IN ('write_off_rows', 'resend_rows') THEN nullif(
-        figures_of_entries((detail ->> 'batch')::bigint, (detail ->> 'positions')::int4multirange), '{"rows": 0, "sums": []}') END) AS figures
+    SELECT CASE WHEN detail -> 'figures' ? 'sums' THEN NULL
+                WHEN action IN ('write_off_rows', 'resend_rows')
+                    THEN figures_of_entries((detail ->> 'batch')::bigint, (detail ->> 'positions')::int4multirange)
+                -- The figures of an approval are those of the whole file.
+                WHEN detail ? 'figures' AND origin IS NOT NULL THEN figures_of_request(tenant_id, 'job.approve', target) END AS in_ledger
+    OFFSET 0) AS looked_up
+CROSS JOIN LATERAL (
+    SELECT CASE WHEN in_ledger -> 'rows' = coalesce(detail #> '{figures,rows}', nullif(in_ledger -> 'rows', '0'))
+                THEN in_ledger ELSE detail -> 'figures' END AS figures
     OFFSET 0) AS counted
 LEFT JOIN LATERAL (
     SELECT id, delivery_key, run_of(one) IS NOT NULL AS is_piece FROM export_jobs AS one

@@ -74,7 +74,7 @@ async fn an_auditor_gets_the_write_offs_of_a_month_whichever_way_they_were_made(
     assert!(decisions(&acme, "", "write_off --on 2020-02").is_empty());
     acme.run("waybill audit --action write_off --csv").says(0, &[r#""Write-off",2,7007,"EUR",0"#]);
     acme.run("waybill audit").omits(&["write_off_rows"]);
-    acme.admin.get("/jobs/a/refused-rows");
+    acme.ok("waybill job answers a");
     browse(&acme, &acme.admin.url, &acme.admin.token, "auditor");
     Ok(())
 }

@@ -186,8 +186,12 @@ pub async fn preview(
     let rules = terms.as_ref().map(|terms| RowRules::from_stored(&terms.rules)).transpose()?.unwrap_or_default();
     let mut changes =
         if waits { changes_since_refusals(pool, uploads, &job, &tables, &rules).await? } else { Vec::new() };
-    changes.iter_mut().for_each(|one| one.rows.truncate(request.rows));
-    tables.iter_mut().for_each(|table| table.rows.truncate(request.rows));
+    for one in &mut changes {
+        one.rows.truncate(request.rows);
+    }
+    for table in &mut tables {
+        table.rows.truncate(request.rows);
+    }
     let amount_columns = rules.queries.into_iter().filter_map(|(name, query)| Some((name, query.amount?))).collect();
     let left_out = kept.len() - files.len();
     Ok(Previews { job: (&job).into(), left_out, files, tables, amount_columns, comparison, changes })
