@@ -101,7 +101,7 @@ fn row(visit: &Visit<'_>, item: &Item<'_>, amount: Option<&str>, button: Option<
             div.what {
                 a.plain href=(page) { (item.title) }
                 @if let Some(tenant) = other_tenant { span.faint { " (tenant " (visit.tenant_name(tenant)) ")" } }
-                @if let Some(amount) = amount { " " span.amount { (amount) } }
+                @if let Some(amount) = amount { " " span.amount { (amount) } span.faint { " open" } }
                 small { (prose(visit, &item.why)) }
             }
             span.since { @if let Some(since) = since { (recent(visit, since)) } }

@@ -144,7 +144,7 @@ fn table(visit: &Visit<'_>, day: &Day, in_inbox: &[Uuid]) -> Table {
         let was_late = file.delivered_at.zip(file.deadline).is_some_and(|(delivered, deadline)| delivered > deadline);
         let is_told = file.job.is_some_and(|job| in_inbox.contains(&job));
         let state = html! {
-            (state_badge(Badge::of_file(file.state, file.awaits_approval)))
+            (state_badge(Badge::of_file(file)))
             @if let Some(why) = reason(file.state, file.why.as_deref()).filter(|_| !is_told) { small { (prose(visit, &why)) } }
             @if let Some(standing) = file.standing.as_ref().filter(|_| file.state == FileState::Delivered) { small { (standing.summary) } }
         };
@@ -182,7 +182,7 @@ fn download(visit: &Visit<'_>, files: &[DueFile]) -> Table {
             Cell::text(&file.destination_name),
             text(&file.delivery_key),
             text(&file.file),
-            Cell::text(Badge::of_file(file.state, file.awaits_approval).word),
+            Cell::text(Badge::of_file(file).word),
             Cell::time(visit, file.delivered_at),
             Cell::number(file.rows),
             text(&reason(file.state, file.why.as_deref())),

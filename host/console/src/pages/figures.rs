@@ -6,6 +6,7 @@ use waybill_operations::explain::Story;
 use waybill_operations::figures::Figure;
 use waybill_operations::row_words::amounts;
 use waybill_rules::answers::AnswerResult;
+use waybill_store::answers::summaries::Standing;
 use waybill_store::rows::figures::RefusalFigure;
 
 use crate::visit::Visit;
@@ -28,7 +29,7 @@ pub(super) fn of_job(visit: &Visit<'_>, story: &Story) -> Markup {
     let is_known =
         |figure| story.keyed_rows.is_some() || [RefusalFigure::Refused, RefusalFigure::Returned].contains(&figure);
     html! { @if are_shown(story) {
-        dl #figures.figures {
+        dl #figures.tally {
             div { dt { "Accepted" } dd { (accepted(visit, story)) } }
             @for (name, kind) in others.into_iter().filter(|(_, kind)| is_known(*kind)) {
                 @let figure = of(kind);
@@ -46,7 +47,7 @@ fn accepted(visit: &Visit<'_>, story: &Story) -> Markup {
     let is_refused = standing.is_none_or(|standing| standing.result == Some(AnswerResult::Refused));
     let rows = if is_refused { Some(0) } else { standing.and_then(|standing| standing.accepted_rows) };
     let amount = story.keyed_rows.as_ref().map(|rows| amounts(&rows.sums, |sum| sum.accepted.as_ref()));
-    let is_by_silence = standing.is_some_and(|standing| standing.is_accepted_by_silence());
+    let is_by_silence = standing.is_some_and(Standing::is_accepted_by_silence);
     html! {
         @if is_by_silence && rows <= Some(0) { "The rest" small { "by silence" } }
         @else if rows.is_none() { "–" small { "not reported" } }

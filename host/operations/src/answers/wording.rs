@@ -65,6 +65,7 @@ pub fn result_of_part(part: &AnswerPart) -> String {
         let code = part.code.as_ref().map(|code| format!(" ({})", bounded(code, WORDS))).unwrap_or_default();
         format!("{}{code}", result_in_words(result))
     });
+    let verb = if part.is_return { "returned" } else { "refused" };
     let of_rows = match (part.named_rows, part.refused_rows) {
         (0, _) => None,
         (records, _) if is_undecided(part.why_untied) => Some(counted(records, "record")),
@@ -73,8 +74,8 @@ pub fn result_of_part(part: &AnswerPart) -> String {
             let beside = if rows == 0 { String::new() } else { format!(" and {}", counted(rows, "single row")) };
             Some(format!("{} of rows{beside} refused", counted(part.refused_groups, "group")))
         }
-        (named, refused) if named == refused => Some(format!("{} refused", counted(refused, "row"))),
-        (named, refused) => Some(format!("{} named, {} refused", counted(named, "row"), grouped(refused))),
+        (named, refused) if named == refused => Some(format!("{} {verb}", counted(refused, "row"))),
+        (named, refused) => Some(format!("{} named, {} {verb}", counted(named, "row"), grouped(refused))),
     };
     of_file
         .into_iter()

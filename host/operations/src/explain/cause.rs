@@ -49,7 +49,7 @@ pub(super) fn has_name_of_another_delivery(job: &Job, events: &[AttemptEvent]) -
 }
 
 /// What an answer says against a delivery, if it does.
-pub(super) fn against(answer: &PartnerAnswer) -> Option<String> {
+pub(crate) fn against(answer: &PartnerAnswer) -> Option<String> {
     answered(answer).map(|cause| cause.sentence)
 }
 

@@ -79,6 +79,7 @@ use std::time::Duration;
 
 pub use advice::Recommendation;
 pub use advice::listed::{JobAdvice, advise};
+pub(crate) use cause::against;
 pub use cause::{cause, cause_without_values};
 pub(crate) use conditions::awaits_approval;
 pub(crate) use delivery::older_over_newer;

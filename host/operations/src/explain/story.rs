@@ -18,7 +18,7 @@ impl Story {
         let advice::Choice { recommended, way_out, dismissal, next } = advice::choose(pool, &record).await?;
         let (timeline, refusals) = (record.timeline(pool).await?, record.refusals(pool).await?);
         let mut story =
-            Self { recommended, dismissal, way_out, next, timeline, refusals, ..Self::without_advice(&record) };
+            Self { recommended, dismissal, way_out, timeline, refusals, next, ..Self::without_advice(&record) };
         story.add_requests(pool, &record).await?;
         Ok(story)
     }

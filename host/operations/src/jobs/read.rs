@@ -347,6 +347,13 @@ impl JobSummary {
         self.standing.as_ref().filter(|one| one.has_news() && !is_doubted).map(|one| one.summary.as_str())
     }
 
+    /// True if the partner has refused its delivered file, and has never accepted any of it.
+    pub fn is_refused(&self) -> bool {
+        self.status == "Completed"
+            && self.answer.as_ref().is_some_and(|answer| answer.kind == explain::AnswerKind::Refused)
+            && !self.standing.as_ref().is_some_and(|standing| standing.is_disputed || standing.was_accepted)
+    }
+
     /// The name of its file, or how far its pieces have come.
     pub fn file_or_pieces(&self) -> Option<String> {
         self.pieces.as_deref().map(Pieces::in_short).or_else(|| self.file.clone())
@@ -358,7 +365,7 @@ impl JobSummary {
         Self {
             destination_name: record.destination_name().to_owned(),
             awaits_approval: explain::awaits_approval(job, conditions),
-            pieces: conditions.pieces.clone().map(Into::into),
+            pieces: conditions.pieces.clone(),
             ..Self::of(job, record.family.events(job.id)).with_conditions(job, conditions)
         }
     }

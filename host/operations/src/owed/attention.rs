@@ -16,11 +16,12 @@ use waybill_store::owed::findings::{self, RecordedFinding};
 use waybill_store::owed::problems::{self, FileState, Problem};
 use waybill_store::{self as store, DestinationState, Pool, StoreError, Timestamp};
 
-use super::day::{best_cause, cause_in_answers, causes_of, needs_cause, owed_rows};
+use super::day::{best_cause, cause_in_answers, needs_job, owed_rows};
 use super::snoozes::Snoozes;
 use super::{conditions, open_concerns};
 use crate::error::OperationError;
 use crate::explain;
+use crate::jobs::{self, JobSummary};
 use crate::standing::Standings;
 
 /// The most problems of one state that are listed.
@@ -164,17 +165,24 @@ async fn awaited_until(pool: &Pool, problem: &Problem) -> Result<Option<Timestam
 }
 
 pub(crate) async fn fill_in_causes(pool: &Pool, listed: &mut [Problem]) -> Result<(), OperationError> {
-    let mut causes = HashMap::new();
+    let mut summaries = HashMap::new();
     for tenant in listed.iter().map(|problem| problem.tenant).collect::<BTreeSet<_>>() {
-        let lacking = listed.iter().filter(|one| one.tenant == tenant && needs_cause(one.state, one.why.as_deref()));
-        causes.extend(causes_of(pool, tenant, &lacking.filter_map(|one| one.job).collect::<Vec<_>>()).await?);
+        let lacking = listed.iter().filter(|one| one.tenant == tenant && needs_job(one.state, one.why.as_deref()));
+        let ids: Vec<_> = lacking.filter_map(|one| one.job).collect();
+        if !ids.is_empty() {
+            summaries.extend(jobs::list_by_id(pool, tenant, &ids).await?.into_iter().map(|job| (job.job, job)));
+        }
     }
     let answered = listed.iter().filter(|one| matches!(one.state, FileState::RowsRefused | FileState::Contradicted));
-    let standings = Standings::read(pool, &answered.clone().filter_map(|one| one.job).collect::<Vec<_>>()).await?;
-    causes.extend(answered.filter_map(|one| Some((one.job?, cause_in_answers(one.state, &standings.of(one.job?)?)?))));
+    let standings = Standings::read(pool, &answered.filter_map(|one| one.job).collect::<Vec<_>>()).await?;
     for one in listed {
+        let summary = one.job.and_then(|job| summaries.get(&job));
+        one.is_refused = summary.is_some_and(JobSummary::is_refused);
         one.why = owed_rows(pool, one.state, one.job).await?.or(one.why.take());
-        one.why = best_cause(one.state, one.why.take(), one.job.and_then(|job| causes.get(&job)));
+        one.why = match one.job.and_then(|job| cause_in_answers(one.state, &standings.of(job)?)) {
+            Some(cause) => best_cause(one.state, Some(cause), None),
+            None => best_cause(one.state, one.why.take(), summary),
+        };
     }
     Ok(())
 }

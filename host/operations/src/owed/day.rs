@@ -16,10 +16,11 @@ use waybill_store::{Pool, Timestamp, retirements};
 
 use super::states::{FileState, Tally, Verdict, general_cause};
 use crate::error::OperationError;
+use crate::jobs::JobSummary;
 use crate::standing::{self, Standings};
 use crate::times::TypedRange;
 use crate::titles::DEFAULT_SCHEDULE;
-use crate::{destinations, jobs, words};
+use crate::{destinations, explain, jobs, words};
 
 /// The most runs of one schedule that a day shows before they have a job. That is one in every quarter of an hour.
 const MOST_PLANNED: usize = 96;
@@ -260,6 +261,7 @@ impl PlannedFile<'_> {
             destination_name: self.plan.destination_name.clone(),
             due_at: Timestamp(self.due_at),
             state: self.state,
+            is_refused: false,
             awaits_approval: false,
             created_at: None,
             delivery_key: None,
@@ -282,7 +284,7 @@ impl PlannedFile<'_> {
 /// Asks the jobs for the causes that the watcher has not recorded, and for what they wait for now.
 async fn fill_in_causes(pool: &Pool, files: &mut [&mut DueFile]) -> Result<(), OperationError> {
     let (mut asked, mut summaries) = (HashMap::<Uuid, Vec<Uuid>>::new(), HashMap::new());
-    for file in files.iter().filter(|file| needs_cause(file.state, file.why.as_deref())) {
+    for file in files.iter().filter(|file| needs_job(file.state, file.why.as_deref())) {
         asked.entry(file.tenant).or_default().extend(file.job);
     }
     for (tenant, ids) in asked {
@@ -291,16 +293,22 @@ async fn fill_in_causes(pool: &Pool, files: &mut [&mut DueFile]) -> Result<(), O
     for file in files {
         let summary = file.job.and_then(|job| summaries.get(&job));
         file.awaits_approval = summary.is_some_and(|job| job.awaits_approval);
+        file.is_refused = summary.is_some_and(JobSummary::is_refused);
         file.rows = file.rows.or(summary.and_then(|job| job.rows));
         file.why = owed_rows(pool, file.state, file.job).await?.or(file.why.take());
-        file.why = best_cause(file.state, file.why.take(), summary.and_then(|job| job.reason.as_ref()));
+        file.why = best_cause(file.state, file.why.take(), summary);
     }
     Ok(())
 }
 
+/// True if the cause must be read from the job, or if only the job tells a refusal from other contradictions.
+pub(super) fn needs_job(state: FileState, recorded: Option<&str>) -> bool {
+    state == FileState::Contradicted || needs_cause(state, recorded)
+}
+
 /// True if the cause must be read from the job. The recorded cause is the one that was mailed, so it lacks a plugin's
 /// own text.
-pub(super) fn needs_cause(state: FileState, recorded: Option<&str>) -> bool {
+fn needs_cause(state: FileState, recorded: Option<&str>) -> bool {
     match state {
         FileState::Overdue | FileState::Replacing | FileState::Waiting => true,
         FileState::Contradicted | FileState::Unknown | FileState::Failed | FileState::Rejected => {
@@ -328,19 +336,7 @@ pub(super) async fn owed_rows(
 ) -> Result<Option<String>, waybill_store::StoreError> {
     let Some(job) = job.filter(|_| state == FileState::RowsOwed) else { return Ok(None) };
     let owed = waybill_store::rows::of_job::read(pool, job).await?.owed;
-    Ok(Some(crate::explain::owed_by_delivery(&owed).join(" ")).filter(|text| !text.is_empty()))
-}
-
-pub(super) async fn causes_of(
-    pool: &Pool,
-    tenant: Uuid,
-    jobs: &[Uuid],
-) -> Result<HashMap<Uuid, String>, OperationError> {
-    if jobs.is_empty() {
-        return Ok(HashMap::new());
-    }
-    let summaries = jobs::list_by_id(pool, tenant, jobs).await?;
-    Ok(summaries.into_iter().filter_map(|job| Some((job.job, job.reason?))).collect())
+    Ok(Some(explain::owed_by_delivery(&owed).join(" ")).filter(|text| !text.is_empty()))
 }
 
 /// The cause according to all of the partner's answers. The recorded cause may tell only of the first.
@@ -351,7 +347,9 @@ pub(super) fn cause_in_answers(state: FileState, answers: &Standing) -> Option<S
     (state == FileState::Contradicted && answers.is_disputed).then(|| standing::ANSWERS_CONFLICT.to_owned())
 }
 
-pub(super) fn best_cause(state: FileState, recorded: Option<String>, of_job: Option<&String>) -> Option<String> {
-    let cause = of_job.cloned().or(recorded).or(general_cause(state).map(str::to_owned));
+pub(super) fn best_cause(state: FileState, recorded: Option<String>, job: Option<&JobSummary>) -> Option<String> {
+    let of_job = job.filter(|_| needs_cause(state, recorded.as_deref())).and_then(|job| job.reason.clone());
+    let refusal = job.filter(|job| job.is_refused()).and_then(|job| explain::against(job.answer.as_ref()?));
+    let cause = of_job.or(recorded).or(refusal).or(general_cause(state).map(str::to_owned));
     cause.map(|cause| words::stopped(&words::bounded(&cause, 400)))
 }

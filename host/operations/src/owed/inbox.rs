@@ -63,7 +63,7 @@ pub fn items<'a>(needs: &'a Attention, zone: &Zone, now: OffsetDateTime) -> Vec<
             Some(Item { about: About::File(problem), badge, .. })
                 if is_approval && matches!(problem.state, FileState::Overdue | FileState::Replacing) =>
             {
-                *badge = Badge::of_file(problem.state, true);
+                *badge = Badge::of_problem(problem, true);
             }
             Some(item) if item.why == own.why => {}
             Some(item) => item.why = format!("{} {}", item.why, own.why),
@@ -160,7 +160,7 @@ fn of_problem<'a>(problem: &'a Problem, zone: &Zone, now: OffsetDateTime) -> Ite
         }
         _ => reason(problem.state, problem.why.as_deref()).unwrap_or_default(),
     };
-    Item { badge: Badge::of(problem.state), title, why, about: About::File(problem) }
+    Item { badge: Badge::of_problem(problem, false), title, why, about: About::File(problem) }
 }
 
 fn of_concern<'a>(concern: &'a Concern, zone: &Zone, now: OffsetDateTime) -> Item<'a> {

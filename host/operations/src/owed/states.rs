@@ -9,6 +9,8 @@ pub use waybill_rules::status::delivery::FileState;
 use waybill_rules::status::delivery::{Assessment, DeliveryStatus, StatusFacts};
 use waybill_rules::status::file_facts::FileFacts;
 use waybill_rules::zone::Zone;
+use waybill_store::owed::days::DueFile;
+use waybill_store::owed::problems::Problem;
 
 use crate::jobs::JobSummary;
 use crate::words::counted;
@@ -36,7 +38,9 @@ impl Badge {
     const fn of_facts(facts: StatusFacts) -> Self {
         let Assessment { status, needs_person } = facts.assess();
         let tone = match status {
-            DeliveryStatus::Disputed | DeliveryStatus::Failed | DeliveryStatus::Overdue => Tone::Bad,
+            DeliveryStatus::Disputed | DeliveryStatus::Refused | DeliveryStatus::Failed | DeliveryStatus::Overdue => {
+                Tone::Bad
+            }
             DeliveryStatus::Delivered => Tone::Good,
             DeliveryStatus::Closed => Tone::Idle,
             _ if needs_person => Tone::Warn,
@@ -49,8 +53,17 @@ impl Badge {
         Self::of_facts(StatusFacts::of(state))
     }
 
-    pub const fn of_file(state: FileState, awaits_approval: bool) -> Self {
-        Self::of_facts(StatusFacts { state, awaits_approval, is_replaced: false })
+    pub const fn of_file(file: &DueFile) -> Self {
+        let DueFile { state, awaits_approval, is_refused, .. } = *file;
+        Self::of_facts(StatusFacts { awaits_approval, is_refused, ..StatusFacts::of(state) })
+    }
+
+    pub const fn of_problem(problem: &Problem, awaits_approval: bool) -> Self {
+        Self::of_facts(StatusFacts {
+            awaits_approval,
+            is_refused: problem.is_refused,
+            ..StatusFacts::of(problem.state)
+        })
     }
 
     /// The state of the job's delivery, unless another job has taken its place.
@@ -69,7 +82,7 @@ fn facts_of(job: &JobSummary) -> StatusFacts {
     let by_status = || Some(FileFacts::of_status(job.status.parse().ok()?).state());
     let state = job.file_state.or_else(by_status).unwrap_or(FileState::Waiting);
     let is_replaced = job.file_state.is_none() && matches!(state, FileState::Failed | FileState::Rejected);
-    StatusFacts { state, awaits_approval: job.awaits_approval, is_replaced }
+    StatusFacts { state, awaits_approval: job.awaits_approval, is_replaced, is_refused: job.is_refused() }
 }
 
 /// What tells a state apart from the others that have the same name.

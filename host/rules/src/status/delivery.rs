@@ -1,4 +1,4 @@
-//! Which of ten statuses people see for a delivery, and whether it needs a person.
+//! Which of eleven statuses people see for a delivery, and whether it needs a person.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -77,6 +77,8 @@ impl FileState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DeliveryStatus {
     Disputed,
+    /// It has arrived, and the partner has refused all of it.
+    Refused,
     Failed,
     Overdue,
     OutcomeUnknown,
@@ -94,6 +96,7 @@ impl DeliveryStatus {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Disputed => "Disputed",
+            Self::Refused => "Refused",
             Self::Failed => "Failed",
             Self::Overdue => "Overdue",
             Self::OutcomeUnknown => "Outcome unknown",
@@ -113,6 +116,8 @@ pub struct StatusFacts {
     pub awaits_approval: bool,
     /// The facts are those of one job, and another job of the delivery has taken its place.
     pub is_replaced: bool,
+    /// The partner has refused the delivered file, and has said nothing to the contrary.
+    pub is_refused: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -123,13 +128,14 @@ pub struct Assessment {
 
 impl StatusFacts {
     pub const fn of(state: FileState) -> Self {
-        Self { state, awaits_approval: false, is_replaced: false }
+        Self { state, awaits_approval: false, is_replaced: false, is_refused: false }
     }
 
     pub const fn assess(self) -> Assessment {
         let (status, needs_person) = match self.state {
             FileState::Failed | FileState::Rejected if self.is_replaced => (DeliveryStatus::Closed, false),
             FileState::Waiting | FileState::Replacing if self.awaits_approval => (DeliveryStatus::NeedsApproval, true),
+            FileState::Contradicted if self.is_refused => (DeliveryStatus::Refused, true),
             FileState::Contradicted => (DeliveryStatus::Disputed, true),
             FileState::Failed | FileState::Rejected => (DeliveryStatus::Failed, true),
             FileState::Missing | FileState::Overdue => (DeliveryStatus::Overdue, true),
@@ -158,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn each_code_has_one_of_ten_statuses() {
+    fn each_code_has_a_status() {
         let expected = [
             ("contradicted", "Disputed", true),
             ("rows_refused", "Incomplete", true),
@@ -186,15 +192,17 @@ mod tests {
     }
 
     #[test]
-    fn an_approval_changes_only_what_waits_and_a_replacement_only_what_failed() {
-        let changed = |awaits_approval, is_replaced| {
-            let all = FileState::ALL.into_iter().map(|state| StatusFacts { state, awaits_approval, is_replaced });
+    fn each_further_fact_changes_only_the_states_that_it_is_about() {
+        let changed = |awaits_approval, is_replaced, is_refused| {
+            let all =
+                FileState::ALL.into_iter().map(|state| StatusFacts { state, awaits_approval, is_replaced, is_refused });
             all.filter(|facts| facts.assess() != StatusFacts::of(facts.state).assess()).map(shown).collect::<Vec<_>>()
         };
         assert_eq!(
-            changed(true, false),
+            changed(true, false, false),
             ["replacing", "waiting"].map(|code| (code.to_owned(), "Needs approval", true))
         );
-        assert_eq!(changed(false, true), ["failed", "rejected"].map(|code| (code.to_owned(), "Closed", false)));
+        assert_eq!(changed(false, false, true), [("contradicted".to_owned(), "Refused", true)]);
+        assert_eq!(changed(false, true, false), ["failed", "rejected"].map(|code| (code.to_owned(), "Closed", false)));
     }
 }

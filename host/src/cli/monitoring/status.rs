@@ -164,7 +164,7 @@ impl Report {
                     let [due, delivery, _, mut state] = cells(file);
                     // Each file gets one line. The list above has the causes that matter.
                     if file.state != FileState::Delivered {
-                        Badge::of_file(file.state, file.awaits_approval).word.clone_into(&mut state);
+                        Badge::of_file(file).word.clone_into(&mut state);
                     }
                     [due, self.joined.get(&file.tenant).cloned().unwrap_or_default(), delivery, state]
                 };
@@ -188,7 +188,7 @@ fn row(file: &DueFile, date: &str, zone: &Zone, Timestamp(now): Timestamp) -> [S
         let local = zone.at(at.0);
         local.strftime(if local.date().to_string() == date { "%R" } else { "%-d %b %R" }).to_string()
     };
-    let word = Badge::of_file(file.state, file.awaits_approval).word;
+    let word = Badge::of_file(file).word;
     let state = match (file.state, file.delivered_at, reason(file.state, file.why.as_deref())) {
         (FileState::Delivered, Some(at), _) => {
             // `job explain` and receipts give the time in the destination's zone.

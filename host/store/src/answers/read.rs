@@ -210,6 +210,9 @@ pub struct AnswerPart {
     /// How many rows or groups it names, and how many of those it refuses.
     pub named_rows: u64,
     pub refused_rows: u64,
+    /// Its refusals are payments that the bank has returned.
+    #[serde(default)]
+    pub is_return: bool,
     /// How many of the refusals are of groups.
     #[serde(default)]
     pub refused_groups: u64,
@@ -284,7 +287,7 @@ pub async fn parts(pool: &Pool, answer: Option<Uuid>, jobs: &[Uuid], most: u16) 
                       'functional_group', functional_group, 'fits_other_destination', is_contested,
                       'code', file_code, 'named_rows', named_rows, 'refused_rows', refusals, 'job', job_id,
                       'notices', (SELECT count(*) FROM answer_notices WHERE part_id = part.id),
-                      'refused_groups', coalesce(by_part -> part.id::text, '0'),
+                      'is_return', part.returned_at IS NOT NULL, 'refused_groups', coalesce(by_part -> part.id::text, '0'),
                       'delivery_key', (SELECT delivery_key FROM export_jobs WHERE id = part.job_id), 'tied_by', tied_by, 'decided_by', decided_by,
                       'fitting_keys', ARRAY(SELECT (SELECT delivery_key FROM export_jobs WHERE id = one) FROM unnest(fitting_jobs) AS one),
                       'decided_because', decided_because, 'why_untied', why_untied, 'fitting_jobs', fitting_jobs) AS "part!: Json<AnswerPart>"

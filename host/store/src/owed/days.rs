@@ -28,6 +28,9 @@ pub struct DueFile {
     /// The time of its scheduled run, or else its deadline, or else the time from which it could start.
     pub due_at: Timestamp,
     pub state: FileState,
+    /// Its state is `contradicted` only because the partner has refused the whole file.
+    #[serde(default)]
+    pub is_refused: bool,
     /// It waits until a person approves it.
     #[serde(default)]
     pub awaits_approval: bool,

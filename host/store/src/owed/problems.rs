@@ -47,6 +47,9 @@ pub struct Problem {
     /// The file's name, once it has one.
     pub file: Option<String>,
     pub state: FileState,
+    /// Its state is `contradicted` only because the partner has refused the whole file.
+    #[serde(default)]
+    pub is_refused: bool,
     /// It has missed its deadline.
     pub late: bool,
     /// When an expected file was due.

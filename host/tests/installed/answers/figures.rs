@@ -50,6 +50,7 @@ async fn a_job_the_inbox_and_the_statement_tell_returns_and_write_offs_from_refu
     acme.run("waybill partner statement acme").says(0, &["RETURNED", "WRITTEN OFF", "120.00 USD"]).omits(&["140.00"]);
     acme.run("waybill status").says(4, &["refused 3 rows and returned 1 row (1 retried, 1 written off)"]);
     acme.run(&format!("waybill job explain {job} --full")).says(0, &["wrote rows off: “paid by check”"]);
+    acme.run(&format!("waybill job answers {job}")).says(0, &["1 row returned", "returned (R23)"]);
     let story = acme.ok("waybill row find R-1002").says(0, &["The bank booked 20.00"]).stdout.clone();
     assert!(!story.contains("(the bank booked"), "{story}");
     browse(&acme, &acme.admin.url, &acme.admin.token, "figures");
@@ -60,9 +61,9 @@ async fn a_job_the_inbox_and_the_statement_tell_returns_and_write_offs_from_refu
 async fn a_wholly_refused_file_is_open_in_full_and_contradicts_nothing() -> anyhow::Result<()> {
     let (acme, job, key) = five_payments().await?;
     acme.ok(&format!("waybill answer add --job {job} --result refused --reason 'wrong account'"));
-    acme.until("waybill status", "refused this file").await?;
-    acme.admin.get("/").is(200, &["150.00 USD"]);
-    let page = acme.admin.get(&format!("/jobs/{job}")).is(200, &["Still open", "state%3Aopen"]).text;
+    acme.until("waybill status", "Refused: acme").await?.omits(&["Disputed"]);
+    assert!(!acme.admin.get("/").is(200, &["150.00 USD"]).text.contains("Disputed"));
+    let page = acme.admin.get(&format!("/jobs/{job}")).is(200, &[">Refused</span>", "Still open", "state%3Aopen"]).text;
     let verdict = page.split("id=\"verdict\"").nth(1).unwrap().split("</section>").next().unwrap();
     assert!(
         verdict.contains("acme refused the file from") && verdict.contains("set the last number to 0"),

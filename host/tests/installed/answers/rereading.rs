@@ -43,7 +43,7 @@ async fn a_file_that_was_misread_as_refused_is_not_sent_again() -> anyhow::Resul
     let _host = acme.host().await?;
     acme.delivered("a").await?;
     let id = answer(&acme, "a.result", "result\nok\n").await?;
-    acme.until("waybill status", "Disputed").await?;
+    acme.until("waybill status", "Refused: ").await?;
     acme.ok("waybill job retry a --reason corrected");
     revise(&acme, "refused = ['ok']", "").await?;
     acme.ok(&format!("waybill answer dismiss {id} --reason compared"));

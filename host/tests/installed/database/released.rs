@@ -129,7 +129,7 @@ async fn prb_02_an_upgrade_lists_a_file_that_was_settled_as_delivered_despite_a_
              waybill migrate --admin-url $DB"
         ));
         let status = installation.run("waybill status").stdout;
-        assert_eq!(status.contains("Disputed: pay"), is_listed, "{status}");
+        assert_eq!(status.contains("Refused: pay, payments. The partner refused"), is_listed, "{status}");
     }
     Ok(())
 }

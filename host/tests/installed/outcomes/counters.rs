@@ -147,7 +147,7 @@ async fn an_acknowledgment_is_matched_to_the_file_that_reuses_the_serial_number_
     for (key, name) in [("a", "/1.csv"), ("b", "/2.csv")] {
         acme.delivered(key).await?;
         acme.server.put(&format!("{name}.ack"), "NO")?;
-        acme.until(&format!("waybill job look {key}; waybill status"), &format!("Disputed: acme, {key}")).await?;
+        acme.until(&format!("waybill job look {key}; waybill status"), &format!("Refused: acme, {key}")).await?;
     }
     acme.explain("a").omits(&["partner serial"]);
     acme.explain("b").says(0, &["remove this file and their answer", "partner serial acme --last 1"]);

@@ -39,8 +39,8 @@ async fn prb_01_a_file_that_failed_or_was_rejected_or_refused_needs_attention_un
     api_host.until("waybill doctor", "acme: rejected").await?.says(4, &["PROBLEM undelivered", "acme: failed (job"]);
     are_open(&api_host, &["failed", "refused", "rejected"]);
     // The watcher adds the description of the cause in its next round.
-    let disputed = "Disputed: acme, refused. The partner refused";
-    api_host.until("waybill status", disputed).await?.says(4, &[]);
+    let refusal = "Refused: acme, refused. The partner refused";
+    api_host.until("waybill status", refusal).await?.says(4, &[]);
     api_host.admin.get("/v1/concerns").is(200, &["undelivered", "contradiction"]);
     receiver.logs("refused.csv").await?;
 

@@ -78,7 +78,7 @@ async fn a_refusal_shows_that_a_file_was_not_lost_so_its_rows_wait_for_a_new_dec
     add(&acme, 3);
     add(&acme, 4);
     assert_eq!(next_file(&acme, "b").await?, [3, 4]);
-    acme.until("waybill status", "Disputed: acme, a").await?;
+    acme.until("waybill status", "Refused: acme, a").await?;
     assert!(advice(&acme, "a")["advice"].as_str().unwrap().contains("ask whether they have processed it"));
 
     acme.ok("waybill job resend b --build-anew --reason lost");
@@ -145,7 +145,7 @@ async fn an_acceptance_withdraws_the_retry_of_a_refused_file_but_not_of_a_row_re
     acme.delivered("a").await?;
     report(&acme, "a", "RJCT FF01", &[]).await?;
     acme.until("waybill partner show acme", "refused 2 rows").await?;
-    acme.until("waybill status", "Disputed").await?;
+    acme.until("waybill status", "Refused: ").await?;
     acme.ok("waybill job retry a --reason corrected");
     report(&acme, "a", "ACSC", &[]).await?;
     acme.run("waybill status").says(4, &["acme, a", "answers conflict"]).omits(&["refused this file"]);
@@ -231,7 +231,7 @@ async fn a_lost_set_is_found_as_a_whole() -> anyhow::Result<()> {
     assert_eq!(ids(&acme, "c-1"), [6]);
 
     report(&acme, "c-1.csv", "RJCT FF01", &[]).await?;
-    acme.until("waybill status", "Disputed").await?;
+    acme.until("waybill status", "Refused: ").await?;
     acme.ok("waybill job retry c --reason corrected");
     report(&acme, "c-1.csv", "ACSC", &[]).await?;
     acme.explain("c").says(0, &["give this job up"]);
@@ -295,7 +295,7 @@ async fn a_row_tells_that_its_file_was_given_up_before_the_partner_accepted_it()
     let _host = acme.host().await?;
     acme.delivered("a").await?;
     report(&acme, "a", "RJCT FF01", &[]).await?;
-    acme.until("waybill status", "Disputed").await?;
+    acme.until("waybill status", "Refused: ").await?;
     acme.ok("waybill job give-up a --rows written-off --reason 'paid by hand'");
     report(&acme, "a", "ACSC", &[]).await?;
     acme.ok("waybill row find 1").says(0, &["paid by hand", "they may have it twice"]).omits(&["row resend"]);
@@ -319,7 +319,7 @@ async fn a_file_that_is_refused_as_a_duplicate_is_retried_only_after_a_warning()
     let _host = acme.host().await?;
     acme.delivered("a").await?;
     report(&acme, "a", "RJCT DU01", &[]).await?;
-    acme.until("waybill status", "Disputed").await?;
+    acme.until("waybill status", "Refused: ").await?;
     let advised = advice(&acme, "a");
     assert!(advised["advice"].as_str().unwrap().contains("ask whether") && advised["action"].is_null(), "{advised}");
     acme.ok("waybill job explain a --full").says(0, &["ask whether"]);

@@ -229,7 +229,7 @@ async fn a_refused_file_closes_once_each_of_its_rows_has_arrived_in_a_newer_vers
     let _host = acme.host().await?;
     acme.delivered("a").await?;
     answer(&acme, "both", "file,row,result,reason\na.csv,1,refused,\na.csv,2,refused,\n").await?;
-    acme.until("waybill status", "Disputed").await?;
+    acme.until("waybill status", "Refused: ").await?;
     for (id, key, expected) in [(1, "b", "contradicted"), (2, "c", "rows_settled")] {
         set_amount(&acme, id, 11);
         acme.delivered(key).await?;

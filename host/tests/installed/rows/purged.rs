@@ -25,7 +25,7 @@ async fn a_refused_file_whose_rows_were_sent_again_stays_settled() -> anyhow::Re
     let host = acme.host().await?;
     acme.delivered("a").await?;
     acme.ok("waybill answer add --job a --result refused --reason call");
-    acme.until("waybill status", "Disputed").await?;
+    acme.until("waybill status", "Refused: ").await?;
     acme.ok("waybill job retry a --reason corrected");
     assert_eq!(next_file(&acme, "b").await?, [1, 2]);
     acme.until("waybill job list --key a --json", "rows_settled").await?;

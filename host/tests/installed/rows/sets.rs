@@ -153,7 +153,7 @@ async fn the_rows_of_a_set_whose_manifest_was_refused_are_not_lost() -> anyhow::
     let _host = acme.host().await?;
     acme.delivered("a").await?;
     acme.ok("waybill answer add --job a --result refused --reason malformed");
-    acme.until("waybill status", "Disputed").await?;
+    acme.until("waybill status", "Refused: ").await?;
     acme.run("waybill partner balance acme").says(0, &["4 unconfirmed", "0 delivered"]);
     for verb in ["give-up", "dismiss"] {
         acme.run(&format!("waybill job {verb} a --reason refused")).says(4, &["Settle that file"]);

@@ -178,7 +178,7 @@ async fn prb_02_a_refused_file_still_needs_a_person_after_it_is_settled_as_deliv
     acme.ok("waybill answer add --job a --result refused --reason phoned");
     acme.until("waybill job explain a", "settle the job as not delivered").await?;
     acme.ok("waybill job settle a --outcome delivered --evidence 'their log' --reason 'they got it'");
-    acme.run("waybill status").says(4, &["Disputed: acme"]);
+    acme.run("waybill status").says(4, &["Refused: acme"]);
     acme.ok("waybill job retry a --reason corrected");
     assert_eq!(next_file(&acme, "b").await?, [1, 2]);
     acme.until("waybill status", GREEN).await.map(drop)
