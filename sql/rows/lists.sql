@@ -141,6 +141,7 @@ BEGIN
         'cause', CASE owed_row.why WHEN 'bad' THEN owed_row.cause END,
         'job', coalesce(CASE WHEN owed_row.why IS NULL THEN status.job END, batch.job_id),
         'found_at', batch.began_at,
+        'position', sent.position,
         'verdict', (SELECT (verdict_of_row(job, keys[place])).result FROM job_answers WHERE job_id = job),
         'was_refused', EXISTS (SELECT FROM findings_about(keys[place]) WHERE result = 'refused'),
         'amount', coalesce(owed_row.amount, sent.amount)::text,

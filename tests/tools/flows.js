@@ -483,7 +483,7 @@ export async function balance(page) {
   await page.reload();
   await sees(page.getByRole('figure'), /1 owed\s*7 EUR/);
   await follow(page, 'List the owed rows');
-  await sees(page.getByRole('region', { name: 'Results' }), /1 row\s+7 EUR/);
+  await sees(page.getByRole('region', { name: 'Results' }), '1 row for 7 EUR');
   await accessible(page);
   await follow(page.getByRole('row', { name: /Older than/ }), 'acme');
   await act(page, 'Send the older rows', { Reason: 'It was entered late' }, /include 1 row/);
@@ -502,7 +502,7 @@ export async function answers(page) {
   for (const _ of [1, 2]) await page.waitForResponse(/shown=refused/);
   await sees(page.getByRole('row', { name: /R-7/ }), 'Closed & <b>gone');
   await sees(page.getByRole('row', { name: /R-7/ }), 'Supplier 7');
-  await sees(page, 'These are the values that were sent');
+  await sees(page, 'These are the values from which the file was built');
   await page.getByLabel('Select all').check();
   await press(page, 'Retry selected…');
   await confirm(page, { Reason: 'They have new accounts' }, /^Done.*2 refused rows/s);
@@ -570,7 +570,7 @@ export async function figures(page) {
 export async function rowLists(page) {
   const results = page.getByRole('region', { name: 'Results' });
   await search(page, 'partner:acme Smith & Sons');
-  await sees(results, /130 rows\s+21,515 EUR/);
+  await sees(results, '130 rows for 21,515 EUR');
   await follow(page, 'Largest amount');
   assert.match(await page.locator('tbody tr').first().innerText(), /230\s+Smith & Sons\s+230 EUR\s+Accepted/);
   await follow(page, 'Next page');

@@ -50,11 +50,11 @@ pub(super) fn totals(list: &RowList) -> Markup {
         money(&one.amount, &bounded(&one.currency, 20)) + &query
     });
     let unsummed = list.count.saturating_sub(list.sums.iter().map(|one| one.rows).sum());
-    html! { p.figure {
+    html! { p.list-total {
         b { (counted(list.count, "row")) }
         @if let Some(sums) = sums.reduce(|all, next| format!("{all} + {next}")) {
-            " " b.amount { (sums) }
-            @if unsummed > 0 { " " span.faint { "without " (counted(unsummed, "row")) " whose amount is not known" } }
+            " " span.faint { "for" } " " b { (sums) }
+            @if unsummed > 0 { small { "The sum leaves out " (counted(unsummed, "row")) " whose amount is not recorded or not shown." } }
         }
     } }
 }

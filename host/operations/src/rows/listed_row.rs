@@ -54,6 +54,10 @@ impl RowOutcome {
         }
     }
 
+    pub(super) const fn was_sent(self) -> bool {
+        !matches!(self, Self::Owed | Self::OnItsWay | Self::Unconfirmed | Self::WrittenOff | Self::NotSent)
+    }
+
     pub const fn in_words(self) -> &'static str {
         match self {
             Self::Accepted => "accepted",

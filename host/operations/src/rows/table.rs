@@ -59,7 +59,12 @@ impl TableLine {
 
     /// Says where its values come from.
     pub fn origin_of_values(&self) -> &'static str {
-        self.has_current_values.map_or("", |are_current| if are_current { "today's" } else { "as sent" })
+        match self.has_current_values {
+            None => "",
+            Some(true) => "today's",
+            Some(false) if self.row.decision.is_some() || self.row.outcome.was_sent() => "as sent",
+            Some(false) => "as built",
+        }
     }
 }
 
@@ -134,7 +139,7 @@ fn note_on_values(lines: &[TableLine], current: &CurrentValues) -> Option<String
     let known = match (has(Some(true)), has(Some(false))) {
         (true, true) => Some("Values marked as today's come from your database, and may differ from what was sent."),
         (true, false) => Some("These are today's values from your database, which may differ from what was sent."),
-        (false, true) => Some("These are the values that were sent."),
+        (false, true) => Some("These are the values from which the file was built."),
         (false, false) => None,
     };
     let missing = match &current.why_incomplete {

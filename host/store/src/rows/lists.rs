@@ -39,6 +39,8 @@ pub struct RowInLedger {
     /// The job that has it in its file, or else the one that found it. `None` if only a balance or a skip has found it.
     pub job: Option<Uuid>,
     pub found_at: Timestamp,
+    /// Its place among the rows of that file, if it has an amount.
+    pub position: Option<u32>,
     /// What the partner has answered about it in that file.
     pub verdict: Option<AnswerResult>,
     /// An answer has refused or returned it by name, in any file.
