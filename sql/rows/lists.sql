@@ -149,7 +149,9 @@ BEGIN
         'write_off', CASE WHEN standing = 'written_off' THEN describe_write_off(keys[place], job, NULL) END
     )
     FROM status_of_rows(keys) AS status
-    LEFT JOIN LATERAL (SELECT * FROM row_debts WHERE key = keys[place] AND carried_by IS NULL LIMIT 1) AS owed_row ON true
+    LEFT JOIN LATERAL (
+        SELECT * FROM row_debts WHERE key = keys[place] AND carried_by IS NULL LIMIT 1
+    ) AS owed_row ON true
     CROSS JOIN LATERAL (
         SELECT * FROM batches_with_row(keys[place])
         ORDER BY id = owed_row.batch_id DESC, kind = 'file' DESC, id DESC

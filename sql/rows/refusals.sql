@@ -52,7 +52,8 @@ BEGIN
     FOR carried IN
         SELECT batch.id, one.positions, ledger.query, filters_sent_rows(ledger.id) AS filters,
                CASE
-                   WHEN is_refused_whole THEN one.positions - positions_accepted_elsewhere(this_job, batch, one.positions)
+                   WHEN is_refused_whole
+                       THEN one.positions - positions_accepted_elsewhere(this_job, batch, one.positions)
                END AS refused_positions
         FROM rows_in_file_of(this_job) AS one
         JOIN row_batches AS batch ON batch.id = one.batch_id
@@ -118,7 +119,8 @@ END $$;
 COMMENT ON FUNCTION refusals_of_job IS
     'Returns the rows of a job''s file that the partner has refused or returned, by name or with the whole file, and '
     'the amounts that they had in it. `decision` is open, retried (it is owed again, or was sent again), written_off, '
-    'or delivered (the partner has it from another file). `part_id` and `number` name the finding, and `number` is null '
-    'if the row was refused with its file. is_current means that the row still counts as sent by this file, '
-    'is_filtered that later files leave out sent rows, and can_decide that a person can retry it or write it off singly.';
+    'or delivered (the partner has it from another file). `part_id` and `number` name the finding, and `number` is '
+    'null if the row was refused with its file. is_current means that the row still counts as sent by this file, '
+    'is_filtered that later files leave out sent rows, and can_decide that a person can retry it or write it off '
+    'singly.';
 GRANT EXECUTE ON FUNCTION refusals_of_job TO waybill_api;

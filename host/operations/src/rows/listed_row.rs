@@ -202,7 +202,7 @@ impl ListedRow {
 
     /// The partner's code, or else why the row is owed. It may be empty.
     pub(super) fn cause(&self) -> &str {
-        self.why_owed.map(why_owed).unwrap_or(&self.code)
+        self.why_owed.map_or(self.code.as_str(), |why| why_owed(why))
     }
 
     /// Removes what only the role downloader may see.

@@ -213,7 +213,7 @@ impl Sources<'_> {
         }
         let last_job = self.history.iter().rev().find_map(|event| event.job);
         match (self.standing, &self.facts.owed) {
-            (RowStanding::Refused, _) => self.after_refusal(self.job?),
+            (RowStanding::Refused, _) => Some(self.after_refusal(self.job?)),
             (RowStanding::Owed, Some(owed)) if owed.why == WhyOwed::Bad => {
                 let advice = "Correct the row in your database, and it goes into the next file. If it must not be sent, give it up.";
                 Some(NextStep { can_give_up: owed.job.is_some(), ..step(advice, owed.job)? })
@@ -274,7 +274,7 @@ impl Sources<'_> {
         }
     }
 
-    fn after_refusal(&self, job: Uuid) -> Option<NextStep> {
+    fn after_refusal(&self, job: Uuid) -> NextStep {
         let file = self.standings.of_file(job);
         let can_decide = allows_decision_by_row(file);
         let is_duplicate = |one: &RowFinding| {
@@ -288,13 +288,7 @@ impl Sources<'_> {
         } else {
             "Correct the row in your database, then retry it. If it is no longer needed, give it up."
         };
-        Some(NextStep {
-            advice: advice.to_owned(),
-            job: Some(job),
-            answer: None,
-            can_retry: can_decide,
-            can_give_up: can_decide,
-        })
+        NextStep { advice: advice.to_owned(), job: Some(job), answer: None, can_retry: can_decide, can_give_up: can_decide }
     }
 }
 
