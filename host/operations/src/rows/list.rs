@@ -254,7 +254,9 @@ impl Scope<'_> {
         require_few(keys.len())?;
         let mut rows = lists::describe(self.pool, keys).await?;
         rows.retain(|row| self.destinations.contains(&row.destination));
-        rows.sort_by_cached_key(|row| (row.key.as_ref().map(|key| (key.concat().len(), key.clone())), row.position, row.id));
+        rows.sort_by_cached_key(|row| {
+            (row.key.as_ref().map(|key| (key.concat().len(), key.clone())), row.position, row.id)
+        });
         Ok(rows.into_iter().map(ListedRow::in_ledger).collect())
     }
 

@@ -288,7 +288,13 @@ impl Sources<'_> {
         } else {
             "Correct the row in your database, then retry it. If it is no longer needed, give it up."
         };
-        NextStep { advice: advice.to_owned(), job: Some(job), answer: None, can_retry: can_decide, can_give_up: can_decide }
+        NextStep {
+            advice: advice.to_owned(),
+            job: Some(job),
+            answer: None,
+            can_retry: can_decide,
+            can_give_up: can_decide,
+        }
     }
 }
 
