@@ -97,6 +97,12 @@ BEGIN
            refused.total - one.total
     INTO releasable, released, disputed, written_off
     FROM undecided_or_retried AS one, refused;
+    -- A row that was sent again, and was written off only after a later file, counts as sent again here.
+    IF written_off > 0 THEN
+        SELECT written_off - greatest(count(*) - released, 0), greatest(count(*), released) INTO written_off, released
+        FROM refusals_of_job(of_job)
+        WHERE decision = 'retried' AND is_filtered AND number IS NOT NULL;
+    END IF;
     IF releasable > 0 AND refusals_are_written_off(of_job) THEN
         written_off := written_off + releasable;
     END IF;

@@ -101,7 +101,21 @@ FROM row_records AS ledger,
            AND has_debts
            AND job_id IS NULL
            AND (built_at IS NOT NULL OR began_at < statement_timestamp() - interval '30 minutes')
-           AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person LIMIT 1)
+           AND (
+               SELECT true
+               FROM row_debts
+               WHERE batch_id = origin.id
+                 AND needs_person
+                 -- A row that a later delivery has left on hold or found invalid is part of that delivery's problem.
+                 AND CASE WHEN why IN ('held', 'bad') THEN NOT EXISTS (
+                     SELECT FROM problems
+                     WHERE closed_at IS NULL AND (tenant_id, delivery_key) = (
+                         SELECT tenant_id, delivery_key FROM export_jobs
+                         WHERE id = (SELECT job_id FROM row_batches WHERE id = upper(owed_by) - 1)
+                     )
+                 ) ELSE true END
+               LIMIT 1
+           )
      ) AS latest
 WHERE retired_at IS NULL AND latest.id IS NOT NULL
 UNION ALL

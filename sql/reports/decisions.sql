@@ -30,7 +30,7 @@ LANGUAGE sql STABLE AS $$
            CASE
                WHEN detail #> '{figures,rows}' = '0' AND origin IS NULL THEN NULL
                WHEN action IN ('write_off_rows', 'restored_write_off') THEN 'write_off'
-               WHEN action IN ('resend_rows', 'send_owed_rows') THEN 'rows_to_send'
+               WHEN action IN ('resend_rows', 'restored_resend', 'send_owed_rows') THEN 'rows_to_send'
                WHEN (action, outcome) = ('job.approve', 'Approved') THEN 'approval'
                WHEN (action, outcome) = ('job.give_up', 'GivenUp') THEN public.kind_of_giving_up(entry)
                WHEN (action, outcome) = ('action.give_up', 'Dismissed') THEN 'give_up'
@@ -51,7 +51,7 @@ LANGUAGE sql STABLE AS $$
     FROM public.audit AS entry
     -- This is the condition of the index ix_audit_decisions.
     WHERE action IN (
-        'write_off_rows', 'restored_write_off', 'resend_rows', 'send_owed_rows',
+        'write_off_rows', 'restored_write_off', 'resend_rows', 'restored_resend', 'send_owed_rows',
         'job.approve', 'job.give_up', 'action.give_up', 'job.cancel', 'job.replace', 'job.resend', 'job.reconcile',
         'job.correct', 'job.release', 'job.adopt', 'job.remove_file', 'answer.record', 'answer.tie', 'answer.dismiss',
         'row.confirm', 'destination.pause', 'destination.enable', 'destination.retire', 'destination.state_serial',

@@ -51,6 +51,15 @@ BEGIN
         RETURN;
     END IF;
     UPDATE journal_lines SET is_returned = true WHERE attempt_id = line.attempt_id;
+    -- The audit log gets the decision back under another action, which hosts do not copy to their journals again.
+    INSERT INTO audit (tenant_id, actor, action, target, detail, recorded_at)
+    SELECT entry.tenant_id, entry.actor,
+           CASE entry.action WHEN 'resend_rows' THEN 'restored_resend' ELSE 'restored_write_off' END, entry.target,
+           jsonb_build_object('figures', jsonb_build_object(
+               'rows', (SELECT count(*) FROM journaled_rows(rows_json)), 'sums', '[]'::jsonb
+           )) || (entry.detail - 'batch' - 'positions'),
+           entry.recorded_at
+    WHERE NOT EXISTS (SELECT FROM audit WHERE id = entry.id AND recorded_at = entry.recorded_at);
     IF entry.action = 'resend_rows' THEN
         -- The decision is restored only for rows that were skipped or written off. A row that was delivered is sent
         -- again only if a person repeats the request, because the partner may have accepted it since.
@@ -70,13 +79,6 @@ BEGIN
     FROM journaled_rows(rows_json)
     RETURNING * INTO skip_batch;
     PERFORM restore_entries(skip_batch, rows_json);
-    -- The audit log gets the decision back under another action, which hosts do not copy to their journals again.
-    INSERT INTO audit (tenant_id, actor, action, target, detail, recorded_at)
-    SELECT entry.tenant_id, entry.actor, 'restored_write_off', entry.target,
-           jsonb_build_object('figures', jsonb_build_object('rows', skip_batch.rows_taken, 'sums', '[]'::jsonb))
-               || (entry.detail - 'batch' - 'positions'),
-           entry.recorded_at
-    WHERE NOT EXISTS (SELECT FROM audit WHERE id = entry.id AND recorded_at = entry.recorded_at);
 END $$;
 COMMENT ON FUNCTION restore_write_off IS
     'Restores one lost decision about rows from a journal line. It records the rows of a write-off as skipped, and '

@@ -27,7 +27,7 @@ COMMENT ON FUNCTION count_returned_rows IS
 GRANT EXECUTE ON FUNCTION count_returned_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION sum_refusals(of_jobs uuid[]) RETURNS jsonb
+CREATE FUNCTION sum_refusals(of_jobs uuid[], unsent uuid[] DEFAULT '{}') RETURNS jsonb
 LANGUAGE plpgsql STABLE STRICT SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
     RETURN (
@@ -60,6 +60,18 @@ BEGIN
             SELECT figure, NULL, NULL, rows, NULL
             FROM unlisted, LATERAL (VALUES ('refused', total - returned), ('returned', returned)) AS one (figure, rows)
             WHERE rows > 0
+            UNION ALL
+            SELECT figure, ledger.query, priced.currency, 1, priced.amount
+            FROM unnest(unsent) AS one
+            CROSS JOIN LATERAL (SELECT batch_id FROM row_debts WHERE key = one AND needs_person LIMIT 1) AS owed_row
+            CROSS JOIN LATERAL (
+                SELECT query
+                FROM row_records
+                WHERE id = (SELECT record_id FROM row_batches WHERE id = owed_row.batch_id)
+                OFFSET 0
+            ) AS ledger
+            LEFT JOIN LATERAL amounts_of_owed_rows(ARRAY[one]) AS priced ON true
+            CROSS JOIN unnest('{open,unsent}'::text[]) AS figure
         )
         SELECT coalesce(jsonb_agg(summed ORDER BY figure, query, currency), '[]')
         FROM (
@@ -71,13 +83,20 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION sum_refusals IS
     'Returns the number and the amount of the rows in these jobs'' files that were refused or returned, and of those '
-    'among them that are written off or still open. RefusalSum in host/store/src/rows/figures.rs describes the fields.';
+    'among them that are written off or still open. The `unsent` rows count as open if they need a person. RefusalSum '
+    'in host/store/src/rows/figures.rs describes the fields.';
 
 CREATE FUNCTION sum_refusals_of_delivery(of_job uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    files uuid[] := ARRAY(SELECT files_of_delivery(of_job));
 BEGIN
-    RETURN sum_refusals(ARRAY(SELECT job FROM files_of_delivery(of_job) AS job WHERE may_have_refusals(job)));
+    RETURN sum_refusals(
+        ARRAY(SELECT job FROM unnest(files) AS job WHERE may_have_refusals(job)),
+        ARRAY(SELECT keys_of_owed_rows(NULL, files))
+    );
 END $$;
-COMMENT ON FUNCTION sum_refusals_of_delivery IS 'Returns sum_refusals for a job''s file, or for all files of its set.';
-GRANT EXECUTE ON FUNCTION sum_refusals_of_delivery TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
-    waybill_recovery, waybill_worker;
+COMMENT ON FUNCTION sum_refusals_of_delivery IS
+    'Returns sum_refusals for a job''s file, or for all files of its set, and for the rows that its delivery owes.';
+GRANT EXECUTE ON FUNCTION sum_refusals_of_delivery TO waybill_api, waybill_corrector, waybill_reader,
+    waybill_reconciler, waybill_recovery, waybill_worker;

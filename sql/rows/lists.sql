@@ -100,7 +100,16 @@ GRANT EXECUTE ON FUNCTION keys_of_skipped_rows TO waybill_api;
 CREATE FUNCTION describe_write_off(key_digest uuid, of_job uuid, refused_at timestamptz) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 DECLARE
-    skip row_batches := batch_of_sent_row(key_digest);
+    skip row_batches := (
+        SELECT its.batch
+        FROM entries_of_row(key_digest) AS entry,
+             LATERAL (SELECT batch FROM row_batches AS batch WHERE id = entry.batch_id OFFSET 0) AS its
+        WHERE (its.batch).kind = 'skip'
+          AND entry.released_by IS NULL
+          AND ((its.batch).built_at < refused_at) IS NOT TRUE
+        ORDER BY CASE WHEN refused_at IS NULL THEN -entry.batch_id ELSE entry.batch_id END
+        LIMIT 1
+    );
 BEGIN
     IF skip.kind = 'skip' THEN
         RETURN jsonb_build_object('at', skip.built_at, 'by', skip.decided_by, 'reason', skip.reason);
@@ -118,8 +127,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION describe_write_off IS
-    'Returns when, by whom and why a row was written off: by its skip, or else by the first dismissal of the job''s '
-    'problem after the partner refused it.';
+    'Returns when, by whom and why a row was written off after the partner refused it: by a skip, or else by the first '
+    'dismissal of the job''s problem. Without refused_at, the latest skip counts.';
 GRANT EXECUTE ON FUNCTION describe_write_off TO waybill_api;
 
 CREATE FUNCTION describe_listed_rows(keys uuid[]) RETURNS SETOF jsonb
@@ -139,19 +148,22 @@ BEGIN
         'why', CASE WHEN owed_row.is_missing THEN 'missing' ELSE owed_row.why END,
         'key', owed_row.words,
         'cause', CASE owed_row.why WHEN 'bad' THEN owed_row.cause END,
-        'job', coalesce(CASE WHEN owed_row.why IS NULL THEN status.job END, batch.job_id),
+        'job', coalesce(CASE WHEN owed_row.why IS NULL THEN status.job END, batch.job_id, (
+            SELECT job_id FROM row_batches WHERE id = upper(owed_row.owed_by) - 1
+        )),
         'found_at', batch.began_at,
         'position', sent.position,
         'verdict', (SELECT (verdict_of_row(job, keys[place])).result FROM job_answers WHERE job_id = job),
         'was_refused', EXISTS (SELECT FROM findings_about(keys[place]) WHERE result = 'refused'),
-        'amount', coalesce(owed_row.amount, sent.amount)::text,
-        'currency', CASE WHEN owed_row.amount IS NULL THEN sent.currency ELSE owed_row.currency END,
+        'amount', coalesce(owed.amount, sent.amount)::text,
+        'currency', coalesce(owed.currency, sent.currency),
         'write_off', CASE WHEN standing = 'written_off' THEN describe_write_off(keys[place], job, NULL) END
     )
     FROM status_of_rows(keys) AS status
     LEFT JOIN LATERAL (
         SELECT * FROM row_debts WHERE key = keys[place] AND carried_by IS NULL LIMIT 1
     ) AS owed_row ON true
+    LEFT JOIN LATERAL amounts_of_owed_rows(ARRAY[owed_row.key]) AS owed ON true
     CROSS JOIN LATERAL (
         SELECT * FROM batches_with_row(keys[place])
         ORDER BY id = owed_row.batch_id DESC, kind = 'file' DESC, id DESC

@@ -35,6 +35,7 @@ DECLARE
     is_refused_whole boolean := partner_has_refused(this_job);
     is_given_up boolean := refusals_are_written_off(of_job);
     decided_parts bigint[] := written_off_parts(of_job);
+    has_write_offs boolean := is_given_up OR decided_parts IS NOT NULL;
     returning_parts bigint[] := ARRAY(SELECT parts_with_returns(of_job));
     refusing_part bigint := (
         SELECT (part).id FROM parts_of_job(of_job) WHERE (part).file_result = 'refused' ORDER BY listed_at DESC LIMIT 1
@@ -86,31 +87,42 @@ BEGIN
                CASE
                    WHEN are_current[place] THEN CASE
                        WHEN standing IN ('written_off', 'delivered') THEN standing
-                       WHEN standing = 'in_doubt' AND is_given_up THEN 'written_off'
+                       WHEN standing = 'in_doubt' AND is_given_up THEN 'disputed'
                        WHEN standing IN ('refused', 'in_doubt') THEN 'open'
                        ELSE 'retried'
                    END
-                   -- A skip has the row now. That is the end of this refusal, unless a later file had the row too.
-                   WHEN standing = 'written_off' AND job IS NULL THEN CASE
-                       WHEN EXISTS (
-                           SELECT FROM entries_of_row(keys[place]) AS later,
-                                  LATERAL (SELECT kind, held FROM row_batches WHERE id = later.batch_id OFFSET 0) AS its
-                           WHERE later.batch_id + 0 > carried.id AND its.kind = 'file' AND later.position <@ its.held
-                       ) THEN 'retried'
-                       WHEN disputes[place] THEN 'open'
-                       ELSE 'written_off'
-                   END
+                   -- An acceptance after the write-off needs a person, because the row may have been paid another way.
+                   WHEN next.kind = 'skip'
+                       THEN CASE WHEN disputes[place] AND NOT is_given_up THEN 'open' ELSE 'written_off' END
                    -- A return needs a decision even if a newer version of the row was sent before it arrived.
                    WHEN parts[place] = ANY (returning_parts) AND NOT are_released[place] THEN CASE
                        WHEN is_given_up OR is_refused_in(decided_parts, keys[place]) THEN 'written_off'
                        ELSE 'open'
                    END
+                   -- A newer version that is sent after a write-off does not undo that.
+                   WHEN CASE WHEN NOT are_released[place] AND has_write_offs THEN (
+                       describe_write_off(keys[place], of_job, (
+                           SELECT listed_at FROM answers
+                           WHERE id = (SELECT answer_id FROM answer_parts WHERE id = parts[place])
+                       )) ->> 'at'
+                   )::timestamptz < next.began_at END THEN 'written_off'
                    ELSE 'retried'
                END,
                sent.amount, sent.currency, carried.query, nullif(parts[place], 0), nullif(numbers[place], -1),
                disputes[place], are_current[place], carried.filters,
                are_current[place] AND standing = 'refused' AND carried.filters
         FROM status_of_rows(keys)
+        -- The next file that has had the row, or else a skip of it that nobody has undone.
+        LEFT JOIN LATERAL (
+            SELECT its.kind, its.began_at
+            FROM entries_of_row(keys[place]) AS later,
+                 LATERAL (SELECT * FROM row_batches WHERE id = later.batch_id OFFSET 0) AS its
+            WHERE NOT are_current[place]
+              AND later.batch_id + 0 > carried.id
+              AND CASE its.kind WHEN 'skip' THEN later.released_by IS NULL ELSE later.position <@ its.held END
+            ORDER BY later.batch_id + 0
+            LIMIT 1
+        ) AS next ON true
         LEFT JOIN LATERAL (
             SELECT * FROM row_amounts WHERE batch_id = carried.id AND position = places[place] LIMIT 1
         ) AS sent ON true;
@@ -119,7 +131,8 @@ END $$;
 COMMENT ON FUNCTION refusals_of_job IS
     'Returns the rows of a job''s file that the partner has refused or returned, by name or with the whole file, and '
     'the amounts that they had in it. `decision` is open, retried (it is owed again, or was sent again), written_off, '
-    'or delivered (the partner has it from another file). `part_id` and `number` name the finding, and `number` is '
+    'delivered (the partner has it from another file) or disputed (the partner may have it, and a person has closed '
+    'the matter). `part_id` and `number` name the finding, and `number` is '
     'null if the row was refused with its file. is_current means that the row still counts as sent by this file, '
     'is_filtered that later files leave out sent rows, and can_decide that a person can retry it or write it off '
     'singly.';

@@ -119,8 +119,8 @@ CREATE FUNCTION sums_of(of_jobs export_jobs[]) RETURNS TABLE (sums jsonb) LANGUA
                        WHEN NOT EXISTS (SELECT FROM refused_rows_in_ledger(file_job.id) WHERE record_id IS NULL)
                            THEN 'accepted'
                    END AS unnamed
-            -- The answers are clear if they do not both accept and refuse the file or one of its rows.
-            FROM coalesce(NOT answers.is_disputed AND answers.disputed_rows = 0, false) AS is_clear
+            -- The answers are clear if they do not both accept and refuse the whole file.
+            FROM coalesce(NOT answers.is_disputed, false) AS is_clear
             OFFSET 0
         ) AS said
         CROSS JOIN rows_in_file_of(file_job) AS carried
@@ -235,7 +235,7 @@ CREATE FUNCTION sums_of(of_jobs export_jobs[]) RETURNS TABLE (sums jsonb) LANGUA
 $$;
 COMMENT ON FUNCTION sums_of IS
     'Returns the exact sums of the amounts in these jobs'' files, by query and currency: sent, accepted and refused. A '
-    'file about which the partner''s answers disagree counts only as sent.';
+    'file that the partner has both accepted and refused counts only as sent, and such a row as refused.';
 
 CREATE FUNCTION owed_rows_at(destination uuid)
 RETURNS TABLE (query text, batch bigint, why text, words text[], cause text, key uuid)

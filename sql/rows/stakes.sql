@@ -57,25 +57,27 @@ COMMENT ON FUNCTION codes_in IS
     'Reduces a partner''s reason, which may quote a row, to what has the form of a code of ISO 20022, ACH or X12, and '
     'to any mention of a duplicate.';
 
-CREATE FUNCTION refusal_codes(of_job uuid, selected uuid[]) RETURNS TABLE (reader text, codes text, rows bigint)
+CREATE FUNCTION refusal_codes(of_job uuid, selected uuid[])
+RETURNS TABLE (reader text, codes text, is_return boolean, rows bigint)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off AS $$
 BEGIN
     RETURN QUERY
-    SELECT said.reader, codes_in(said.text), count(*)
+    SELECT said.reader, codes_in(said.text), said.is_return, count(*)
     FROM refused_entries(of_job, false) AS entry,
          LATERAL (
              SELECT max((SELECT one.reader FROM answers AS one WHERE id = part.answer_id)) AS reader,
-                    string_agg(concat_ws(' ', reported.code, reported.reason), ' ') AS text
+                    string_agg(concat_ws(' ', reported.code, reported.reason), ' ') AS text,
+                    bool_or(part.returned_at IS NOT NULL) IS TRUE AS is_return
              FROM findings_about(entry.key) AS reported,
                   LATERAL (SELECT * FROM answer_parts WHERE id = reported.part_id OFFSET 0) AS part
              WHERE reported.result = 'refused' AND part.job_id = of_job
          ) AS said
     WHERE selected IS NULL OR entry.key IN (SELECT unnest(selected))
-    GROUP BY 1, 2
+    GROUP BY 1, 2, 3
     UNION ALL
     SELECT DISTINCT (SELECT one.reader FROM answers AS one WHERE id = matched.answer_id), codes_in(said.text),
-           NULL::bigint
+           false, NULL::bigint
     FROM parts_of_job(of_job) AS matched,
          LATERAL (
              SELECT concat_ws(' ', (part).file_code, (part).file_reason) WHERE (part).file_result = 'refused'

@@ -1,6 +1,6 @@
 // Keeps the selected rows of a list, also while the page is refreshed, and hands them to the form of a bulk action.
 
-const MOST_NAMED = 20;
+const MOST_NAMED = 8;
 /** @type {Map<string, string>} The name of each selected row, by its id. */
 const selected = new Map();
 /** After Select all in a table that has further pages, their rows are selected too. */

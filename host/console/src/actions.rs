@@ -205,6 +205,9 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
 
 fn for_selected_rows(visit: &Visit<'_>, outcome: selected_rows::Outcome) -> Markup {
     html! {
+        @if outcome.left_out > 0 { p.note.warn {
+            "This leaves out " (words::counted(outcome.left_out as u64, "selected row")) " that the partner has not refused. Such a row still needs a decision, which its page explains."
+        } }
         @if outcome.done.len() > 1 { p { "The rows are in " (outcome.done.len()) " deliveries." } }
         @for done in &outcome.done { (verb(visit, done)) }
         @if let Some(first) = outcome.done.first() { (confirmation(first, &outcome.confirm)) }

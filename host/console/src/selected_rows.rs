@@ -34,6 +34,8 @@ pub(crate) struct Outcome {
     pub confirm: String,
     /// Why the remaining jobs were not changed.
     pub failure: Option<OperationError>,
+    /// How many of the selected rows cannot be retried singly.
+    pub left_out: usize,
 }
 
 pub(crate) async fn perform(
@@ -44,7 +46,7 @@ pub(crate) async fn perform(
 ) -> Result<Outcome> {
     let own = ["selected_rows", "search", "unselected"].into_iter().filter_map(|name| input.remove_entry(name));
     let selection: Selection = serde_json::from_value(own.collect()).map_err(|_| invalid_form())?;
-    let by_job = rows_by_job(visit, route, &selection).await?;
+    let (by_job, left_out) = rows_by_job(visit, route, &selection).await?;
     let typed = input.remove("confirm");
     let codes: Option<HashMap<_, _>> = typed
         .as_ref()
@@ -86,18 +88,20 @@ pub(crate) async fn perform(
             }
         }
     }
-    Ok(Outcome { done, confirm: plans.join(","), failure })
+    Ok(Outcome { done, confirm: plans.join(","), failure, left_out })
 }
 
 fn invalid_form() -> OperationError {
     OperationError::invalid("the form is invalid; reload the page")
 }
 
+/// Also counts the selected rows to which the verb does not apply.
 async fn rows_by_job(
     visit: &Visit<'_>,
     route: &Route,
     selection: &Selection,
-) -> Result<BTreeMap<Uuid, BTreeSet<Uuid>>> {
+) -> Result<(BTreeMap<Uuid, BTreeSet<Uuid>>, usize)> {
+    let mut left_out = 0;
     let read = |text: &String| text.split_once('_').and_then(|(job, id)| job.parse().ok().zip(id.parse().ok()));
     let mut rows: Vec<(Uuid, Uuid)> =
         selection.selected_rows.iter().map(read).collect::<Option<_>>().ok_or_else(invalid_form)?;
@@ -109,6 +113,7 @@ async fn rows_by_job(
             found.partition(|row| row.can_retry || route.name != Retry::ROUTE.name);
         let others: HashSet<_> = others.iter().filter_map(|row| row.job.zip(row.id)).collect();
         rows.retain(|row| !others.contains(row));
+        left_out = others.iter().filter(|(job, id)| !selection.unselected.contains(&format!("{job}_{id}"))).count();
         let allowed = allowed.iter().filter_map(|row| row.job.zip(row.id));
         rows.extend(allowed.filter(|(job, id)| !selection.unselected.contains(&format!("{job}_{id}"))));
     }
@@ -123,5 +128,5 @@ async fn rows_by_job(
     } else if by_job.len() > MOST_JOBS || by_job.values().map(BTreeSet::len).sum::<usize>() > MOST_SELECTED {
         return Err(OperationError::invalid("select at most 10,000 rows, of at most 100 jobs"));
     }
-    Ok(by_job)
+    Ok((by_job, left_out))
 }

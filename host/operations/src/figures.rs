@@ -30,7 +30,7 @@ impl Figure {
             RefusalFigure::Refused => "refused",
             RefusalFigure::Returned => "returned",
             RefusalFigure::WrittenOff => "written-off",
-            RefusalFigure::Open => "open",
+            RefusalFigure::Open | RefusalFigure::Unsent => "open",
         };
         Self {
             rows: Some(own().map(|sum| sum.rows).sum()),

@@ -25,7 +25,7 @@ pub(super) struct Audit {
     /// Only entries of the person or token with exactly this name.
     #[arg(long = "by", value_name = "WHO")]
     actor: Option<String>,
-    /// Only entries of this action, such as job.reconcile. Use decisions for what people decided, or one kind such as approval or write_off.
+    /// Only entries of this action, such as job.reconcile. Use decisions for what people decided, or one kind such as `approval` or `write_off`.
     #[arg(long)]
     action: Option<String>,
     /// Only entries of this day or month: today, tuesday, 2026-12-24 or 2026-12.

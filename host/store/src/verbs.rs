@@ -67,6 +67,7 @@ pub struct RefusalCodes {
     pub reader: Option<String>,
     /// The partner's reasons without their free text, apart from any mention of a duplicate.
     pub codes: Option<String>,
+    pub is_return: bool,
     /// `None` for a refusal of the whole file or of a group.
     pub rows: Option<i64>,
 }
@@ -75,8 +76,8 @@ pub struct RefusalCodes {
 pub async fn refusal_codes(pool: &Pool, job: Uuid, selected: Option<&[Uuid]>) -> Result<Vec<RefusalCodes>, StoreError> {
     let query = sqlx::query_as!(
         RefusalCodes,
-        "-- store::refusal_codes
-         SELECT reader, codes, rows FROM refusal_codes($1, $2)",
+        r#"-- store::refusal_codes
+           SELECT reader, codes, is_return AS "is_return!", rows FROM refusal_codes($1, $2)"#,
         job,
         selected
     );

@@ -97,7 +97,7 @@ impl ExportAudit {
         ReadAudit { target, actor, action, on, since, before, time_zone, limit, cursor }
     }
 
-    /// Returns the entries, and the filter in words.
+    /// Returns the entries, and the filter in words, with a warning if a restore has left a gap.
     async fn read(self, context: &Context, after: Option<i64>, most: u16) -> Result<(Vec<AuditEntry>, Option<String>)> {
         let Self { target, actor, action, on, since, before, time_zone } = self;
         let decisions = action.as_deref().and_then(decisions_named);
@@ -113,6 +113,14 @@ impl ExportAudit {
             TypedRange { on, since, before }.read(&zone, now).map_err(OperationError::invalid)?;
         let tenants = context.caller.grants.tenants(ReadAudit::ROUTE.role);
         let filter = AuditFilter { tenants, target, actor, action, decisions, since, before };
-        Ok((audit::list(&context.pool, &filter, after, most).await?, in_words(&filter, &zone)))
+        let gap = audit::last_loss(&context.pool).await?.filter(|at| since.is_none_or(|since| since < at.0)).map(|at| {
+            format!(
+                "The database was restored before {}, so entries from after its backup, such as approvals, may be missing.",
+                zone.at(at.0).strftime("%-d %B %Y, %R %Z")
+            )
+        });
+        let understood =
+            in_words(&filter, &zone).into_iter().chain(gap).reduce(|filter, gap| format!("{filter} {gap}"));
+        Ok((audit::list(&context.pool, &filter, after, most).await?, understood))
     }
 }

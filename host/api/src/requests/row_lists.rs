@@ -32,7 +32,7 @@ const MOST_ROWS: usize = 25_000;
 #[serde(deny_unknown_fields)]
 pub struct ListRows {
     /// A key, a label or a value of a column in `find_by`, and filters: `partner:`, `destination:`, `job:`, `state:`
-    /// (open, refused, returned, owed, written-off), `reason:`, `month:` (the files of that statement), `on:`, `since:`,
+    /// (open, refused, returned, owed, written-off, or with words accepted), `reason:`, `month:` (the files of that statement), `on:`, `since:`,
     /// `before:` and `zone:`. Without words, a job or a state, it lists the rows that need a decision.
     #[serde(default)]
     pub search: String,

@@ -91,7 +91,7 @@ impl Operation for Retry {
             let limits = "Single rows can be retried only while the partner's refusal of them awaits a decision.";
             selection.require_covered(&context.pool, &plan, (&record.job).into(), limits).await?;
         }
-        plan.duplicates = rows::duplicates_in(&context.pool, &plan).await?;
+        rows::count_refusals_in(&context.pool, &mut plan).await?;
         if self.has_statements() && !plan.steps.iter().any(|step| step.effect.creates_job()) {
             return Err(OperationError::invalid(
                 "refused rows are sent with the next file, so this creates no job; give only a reason",

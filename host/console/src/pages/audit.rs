@@ -1,5 +1,7 @@
 //! The page of the audit log. It opens on people's decisions, and can also list who requested what.
 
+use std::time::Duration;
+
 use maud::{Markup, html};
 use waybill_api::ENDPOINTS;
 use waybill_api::requests::audit::ExportAudit;
@@ -172,15 +174,16 @@ fn reason(entry: &AuditEntry) -> Cell {
     )
 }
 
-/// The count of a write-off leads to its destination's write-offs of that day. The ledger does not link a row that was in
-/// no delivered file to the job at which it was written off.
+/// The count of a write-off leads to its destination's write-offs of that moment. The ledger does not link a row that was
+/// in no delivered file to the job at which it was written off, and its time differs a little from that of the entry.
 fn rows(visit: &Visit<'_>, entry: &AuditEntry) -> Cell {
     let count = entry.rows.map(i64::unsigned_abs);
     match (entry.decision, entry.tenant, &entry.destination_name) {
         (Some(DecisionClass::WriteOff), Some(tenant), Some(destination)) if count.is_some() => {
-            let day = visit.preferences.zone.at(entry.recorded_at.0).date().to_string();
+            let (at, margin) = (entry.recorded_at.0, Duration::from_secs(5));
+            let [since, before] = [at - margin, at + margin].map(|time| visit.preferences.zone.rfc_3339(time));
             let search = RowFilter::default().with("destination", destination).with("state", "written-off");
-            let to = visit.within(tenant).rows_link(&search.with("on", &day).to_string());
+            let to = visit.within(tenant).rows_link(&search.with("since", &since).with("before", &before).to_string());
             Cell::new("", html! { a href=(to) { (counted(count.unwrap_or_default(), "row")) } })
         }
         _ => Cell::text(&count.map(|count| counted(count, "row")).unwrap_or_default()),

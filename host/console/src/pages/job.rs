@@ -170,7 +170,8 @@ fn is_warning(receipt: Option<&DeliveryReceipt>, note: &String) -> bool {
 /// The headline while refused rows await a decision. That the file was delivered matters less then.
 fn refusal_of_rows(story: &Story, partner: &str) -> Option<String> {
     let standing = story.standing.as_ref().filter(|one| one.needs_person && one.can_decide_by_row())?;
-    let open = Figure::of_refusals(&story.refusals, RefusalFigure::Open).rows.filter(|rows| *rows > 0)?;
+    let rows = |figure| Figure::of_refusals(&story.refusals, figure).rows;
+    let open = rows(RefusalFigure::Open)?.checked_sub(rows(RefusalFigure::Unsent)?).filter(|rows| *rows > 0)?;
     let need = if open == 1 { "needs" } else { "need" };
     Some(format!("{} that {partner} {} {need} a decision.", counted(open, "row"), standing.refused_or_returned()))
 }

@@ -77,7 +77,8 @@ async fn page_of(visit: &Visit<'_>, list: &RowList, filter: &RowFilter) -> Resul
     let link = |order: &str, more: (&str, &str)| visit.link("/rows", &[("q", &search), ("order", order), more]);
     let has_all = filter.text().is_some() || list.job.is_some();
     let state = filter.get("state").unwrap_or(if has_all { "" } else { "open" });
-    let states = has_all.then_some(("", "All")).into_iter().chain(STATES);
+    let states = has_all.then_some(("", "All")).into_iter();
+    let states = states.chain(filter.text().map(|_| ("accepted", "Accepted"))).chain(STATES);
     let first = visit.parameter("cursor").and_then(|cursor| cursor.parse::<u64>().ok()).unwrap_or_default();
     let body = html! {
         (heading(visit, &search).await?)
@@ -94,7 +95,12 @@ async fn page_of(visit: &Visit<'_>, list: &RowList, filter: &RowFilter) -> Resul
                     a href=(link(name, ("", ""))) aria-current=[(name == order).then_some("true")] { (title) }
                 } } }
             }
-            @if filter.get("month").is_some() { p.faint { "These are rows of the files that were sent in that month, as in its statement." } }
+            @if let Some(month) = filter.get("month") { p.faint {
+                "These are rows of the files that were sent in that month, as in its statement. "
+                @if state == "written-off" && month != "last" {
+                    a href=(visit.rows_link(&filter.with("month", "").with("on", month).to_string())) { "List all write-offs that were decided in it, also of rows that were never sent." }
+                }
+            } }
             (row_table::reasons(visit, list, filter))
             (row_table::markup(visit, list, &table, filter, true))
             @if let Some(why) = &list.why_none { p.empty { (prose(visit, why)) } }

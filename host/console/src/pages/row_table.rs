@@ -171,6 +171,7 @@ fn status(visit: &Visit<'_>, row: &ListedRow) -> Cell {
         Some(RefusalDecision::Retried) if !is_doubted => ("idle", format!("{outcome}, retried")),
         Some(RefusalDecision::WrittenOff) if !is_doubted => ("idle", format!("{outcome}, written off")),
         Some(RefusalDecision::Delivered) if !is_doubted => ("idle", format!("{outcome}, but delivered before")),
+        Some(RefusalDecision::Disputed) if !is_doubted => ("idle", format!("{outcome}, but disputed")),
         _ => (tone(row.outcome), outcome.to_owned()),
     };
     // The status has remarks such as that the partner has also accepted the row.

@@ -98,15 +98,11 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
     html! { @if !profile.keyed_queries.is_empty() { (card("Ledger", &body)) } }
 }
 
-/// Links to the rows that are owed, and to the refused ones that nobody has decided about.
+/// A link to the rows that are owed, which include the refused ones that nobody has decided about.
 pub(super) fn owed(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
     let ledger = &profile.record_of_rows;
-    let links = [
-        ("owed", "List the owed rows", !ledger.owed.is_empty()),
-        ("open", "Decide about the refused rows", ledger.refused > 0),
-    ];
-    html! { @for (state, title, _) in links.iter().filter(|link| link.2 && visit.may::<ListOwedRows>()) {
-        a.button href=(visit.rows_at(&profile.summary.name, state)) { (title) }
+    html! { @if (!ledger.owed.is_empty() || ledger.refused > 0) && visit.may::<ListOwedRows>() {
+        a.button href=(visit.rows_at(&profile.summary.name, "owed")) { "List the owed rows" }
     } }
 }
 

@@ -2,7 +2,9 @@
 
 use maud::{Markup, html};
 use waybill_api::requests::destinations::ShowDestination;
+use waybill_api::requests::row_lists::ListRefusedRows;
 use waybill_api::requests::statements::ShowStatement;
+use waybill_operations::rows::RowFilter;
 use waybill_operations::statement::{FIGURES, Statement, figures, label, remarks};
 use waybill_store::statements::{Figures, StatedArrival, StatedDelivery, StatedTotal};
 
@@ -25,6 +27,8 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
         visit.link("", &[("month", &month), ("time_zone", &zone), ("format", format)])
     };
     let issued = statement.zone().at(statement.issued_at.0).strftime("%-d %B %Y, %R").to_string();
+    let write_offs = RowFilter::default().with("destination", &statement.destination_name).with("state", "written-off");
+    let write_offs = write_offs.with("on", &statement.month).with("zone", &statement.time_zone);
     let body = html! {
         (super::partner::tabs(visit, &profile, "statement"))
         article.card.receipt.statement {
@@ -39,6 +43,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
             }
             (totals(visit, &statement).markup("No files were sent in this month."))
             @if !statement.notes.is_empty() { ul { @for note in &statement.notes { li { (note) } } } }
+            @if visit.may::<ListRefusedRows>() { div.buttons { a href=(visit.rows_link(&write_offs.to_string())) { "List all write-offs that were decided in this month" } } }
             @if !statement.deliveries.is_empty() { h2 { "Deliveries" } (deliveries(visit, &statement).markup("")) }
             p.faint {
                 "Issued " (issued) " for the partner " (statement.partner) ". Times are in " (statement.time_zone) ". "

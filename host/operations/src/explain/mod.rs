@@ -236,7 +236,9 @@ impl Record {
 
     /// Reads the figures of the rows that the partner has refused or returned.
     async fn refusals(&self, pool: &Pool) -> Result<Vec<RefusalSum>, StoreError> {
-        let has_refusals = self.is_refused() || self.standing().is_some_and(|standing| standing.has_rows_to_list);
+        let has_unsent = self.rows.iter().flat_map(|rows| rows.owed.counts.keys()).any(|why| why.needs_person());
+        let has_refusals = self.is_refused()
+            || self.standing().is_some_and(|one| one.has_rows_to_list || (has_unsent && one.has_news()));
         if has_refusals { figures::of_delivery(pool, self.job.id).await } else { Ok(Vec::new()) }
     }
 

@@ -14,7 +14,10 @@ impl Story {
         let jobs: Vec<_> = record.family.jobs().iter().map(|job| job.id).collect();
         let all = decisions::about(pool, &jobs).await?;
         self.history = super::history::lines(record, &self.timeline, &all);
-        self.last_decision = all.iter().rfind(|one| one.kind != DecisionKind::Checked).cloned();
+        // The approval of a rebuilt file must not seem to be one of the file that was refused.
+        let is_about_other_file = |one: &Decision| one.kind == DecisionKind::Approved && one.job != record.job.id;
+        self.last_decision =
+            all.iter().rfind(|one| one.kind != DecisionKind::Checked && !is_about_other_file(one)).cloned();
         // Only a check that was requested after the last decision is still relevant.
         let check = all.last().filter(|one| one.kind == DecisionKind::Checked && one.job == record.job.id);
         self.check_result = check.and_then(|check| result_of(record, check));

@@ -226,7 +226,9 @@ pub(super) async fn not_found(
     });
     let advice = match (matches.typed_key.is_some(), starts.keys().any(|(is_other, _)| *is_other)) {
         (false, _) => "Give one value for each column of the key.".to_owned(),
-        (true, true) => format!("{SPELLING} A balance makes older rows findable by the other columns too."),
+        (true, true) => format!(
+            "{SPELLING} A value of another column may have any case, but must be whole. A balance makes older rows findable by those."
+        ),
         (true, false) => format!("{SPELLING} To find rows by another column, list it under the query's `find_by`."),
     };
     let text = format!(

@@ -157,11 +157,12 @@ impl RowList {
             }
             found.extend(matches.rows.into_iter().map(|one| (one.id, one.key)));
         }
-        let mut lines = if states.is_empty() && !found.is_empty() {
+        let mut lines = if !found.is_empty() && states.iter().all(|state| *state == State::Accepted) {
             scope.latest_of(&found.keys().copied().collect::<Vec<_>>()).await?
         } else {
             scope.in_states(&states, filter.get("month").is_none()).await?
         };
+        lines.retain(|row| states.is_empty() || states.iter().any(|state| state.has(row)));
         if found.is_empty() {
             hide_amounts(pool, &mut lines).await?;
             return Ok(lines);
@@ -205,10 +206,13 @@ impl Scope<'_> {
     async fn in_states(&self, states: &[State], with_unsent: bool) -> Result<Vec<ListedRow>, OperationError> {
         let (pool, only) = (self.pool, |state| !states.is_empty() && states.iter().all(|one| *one == state));
         let mut lines = match &self.jobs {
-            _ if only(State::Owed) => Vec::new(),
             Some(jobs) => self.refusals(jobs).await?,
             None => {
-                self.refusals(&lists::jobs_with_refusals(pool, &self.destinations, only(State::Open)).await?).await?
+                self.refusals(
+                    &lists::jobs_with_refusals(pool, &self.destinations, only(State::Open) || only(State::Owed))
+                        .await?,
+                )
+                .await?
             }
         };
         if with_unsent && (states.is_empty() || states.contains(&State::Owed) || states.contains(&State::Open)) {
@@ -222,13 +226,12 @@ impl Scope<'_> {
         }
         if states.contains(&State::WrittenOff) && self.jobs.is_none() {
             let listed: HashSet<_> =
-                lines.iter().filter(|row| row.write_off.is_some()).filter_map(|row| row.id).collect();
+                lines.iter().filter(|row| row.write_off.is_some() || row.is_open()).filter_map(|row| row.id).collect();
             let mut keys = lists::skipped_keys(pool, &self.destinations, MOST_LISTED + 1).await?;
             require_few(keys.len())?;
             keys.retain(|key| !listed.contains(key));
             lines.extend(self.described(&keys).await?);
         }
-        lines.retain(|row| states.is_empty() || states.iter().any(|state| state.has(row)));
         for row in lines.iter_mut().filter(|_| only(State::WrittenOff)) {
             row.at = row.write_off.as_ref().map(|decision| decision.at).or(row.at);
         }

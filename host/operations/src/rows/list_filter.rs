@@ -22,6 +22,8 @@ const QUALIFIERS: &str = "partner: destination: job: state: reason: month: on: s
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
+    /// Only among the rows that words find.
+    Accepted,
     Open,
     Refused,
     Returned,
@@ -75,6 +77,8 @@ impl RowFilter {
     /// Without plain words or a job, there is nothing else to list, so the default is the rows that need a decision.
     pub(super) fn states(&self) -> Result<Vec<State>, String> {
         let read = |word: &str| match word.to_lowercase().replace(['_', ' '], "-").as_str() {
+            "accepted" if self.text().is_some() && self.all("state").eq([word]) => Ok(State::Accepted),
+            "accepted" => Err("`state:accepted` needs a key or a name to search for, and no other state".to_owned()),
             "open" => Ok(State::Open),
             "refused" => Ok(State::Refused),
             "returned" => Ok(State::Returned),
@@ -117,7 +121,8 @@ impl State {
             Self::Open => row.is_open(),
             Self::Refused => row.decision.is_some() && row.outcome == RowOutcome::Refused,
             Self::Returned => row.outcome == RowOutcome::Returned,
-            Self::Owed => row.why_owed.is_some(),
+            Self::Accepted => row.outcome == RowOutcome::Accepted,
+            Self::Owed => row.why_owed.is_some() || row.is_open(),
             Self::WrittenOff => {
                 row.outcome == RowOutcome::WrittenOff || row.decision == Some(RefusalDecision::WrittenOff)
             }
@@ -131,7 +136,16 @@ mod tests {
 
     #[test]
     fn what_is_not_understood_is_refused_and_never_widens_the_search() {
-        for text in ["stat:open", "state:", "state:lost", "state:open,", "job:a job:b", "\"open"] {
+        for text in [
+            "stat:open",
+            "state:",
+            "state:lost",
+            "state:open,",
+            "state:accepted",
+            "a state:accepted,open",
+            "job:a job:b",
+            "\"open",
+        ] {
             assert!(RowFilter::parse(text).is_err(), "{text}");
         }
     }

@@ -35,7 +35,7 @@ pub use listed_row::{ListedRow, RowOutcome};
 pub use look_up::look_up;
 pub use matching::MOST_LISTED;
 pub use missed::{MissedRows, decide_balanced};
-pub use problems::{ProblemRows, duplicates_in};
+pub use problems::{ProblemRows, count_refusals_in};
 pub use records::{ConfirmRequest, await_journal, check_answer, confirm, record_in_force};
 pub use release::{ReleaseRequest, ReleasedRows, release};
 pub use selection::{MOST_SELECTED, Selection};

@@ -108,17 +108,18 @@ pub(super) fn true_keys(records: &[Record], rows: &[RowVerdict]) -> BTreeMap<Uui
     rows.iter().filter_map(key_of).collect()
 }
 
-/// How many of the refused rows that a plan sends again the partner has called duplicates.
-pub async fn duplicates_in(pool: &Pool, plan: &Plan) -> Result<u64, OperationError> {
+/// Counts the duplicates and the returns among the refused rows that a plan sends again.
+pub async fn count_refusals_in(pool: &Pool, plan: &mut Plan) -> Result<(), OperationError> {
     let sends_refused = |step: &&Step| matches!(step.effect, Effect::SendRefusedRows | Effect::SendRowsOfRefusedFile);
-    let mut duplicates = 0;
     for step in plan.steps.iter().filter(sends_refused) {
         let selected = Some(step.rows.ids.as_slice()).filter(|ids| !ids.is_empty());
         let mut refusals = store::verbs::refusal_codes(pool, step.subject, selected).await?;
+        plan.returns +=
+            refusals.iter().filter(|one| one.is_return).filter_map(|one| one.rows).sum::<i64>().unsigned_abs();
         refusals.retain(|one| codes::is_duplicate(one.reader.as_deref(), "", one.codes.as_deref()));
         let is_whole = step.effect == Effect::SendRowsOfRefusedFile && refusals.iter().any(|one| one.rows.is_none());
         let named: u64 = refusals.iter().filter_map(|one| one.rows).map(i64::unsigned_abs).sum();
-        duplicates += if is_whole { step.rows.count } else { named };
+        plan.duplicates += if is_whole { step.rows.count } else { named };
     }
-    Ok(duplicates)
+    Ok(())
 }

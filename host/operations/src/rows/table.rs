@@ -38,6 +38,11 @@ fn value<'a>((from, row): Found<'a>, column: &str) -> Option<&'a String> {
     from.columns.iter().zip(row).find(|(name, _)| *name == column).map(|(_, value)| value)
 }
 
+/// False if the row was sent, and may have had another amount then.
+fn has_rows_amount(row: &ListedRow, from: &RowValues) -> bool {
+    !from.are_current || (row.decision.is_none() && !row.outcome.was_sent())
+}
+
 impl TableLine {
     fn new(mut row: ListedRow, columns: &[String], found: Option<Found<'_>>) -> Self {
         let own = |name: &String| value(found?, name).cloned();
@@ -47,7 +52,7 @@ impl TableLine {
                 let key = row.key.join(", ");
                 row.name = if row.name.is_empty() { key } else { format!("{} (key {key})", row.name) };
             }
-            if row.amount.is_none() {
+            if row.amount.is_none() && has_rows_amount(&row, from) {
                 let is_number = |amount: &String| amount.parse::<f64>().is_ok_and(f64::is_finite);
                 row.amount = from.amount.as_ref().and_then(own).filter(is_number);
                 row.currency = from.currency.as_ref().map(|name| own(name).unwrap_or(name.clone())).unwrap_or_default();
@@ -78,8 +83,10 @@ impl RowsTable {
         let find = |row: &ListedRow| by_row.get(&(row.id?, row.job)).or(by_row.get(&(row.id?, None))).copied();
         // The current amount may differ from the one that was sent. In that case it keeps a column of its own.
         let has_new_amounts = rows.iter().any(|row| {
-            let now = find(row).and_then(|found| value(found, found.0.amount.as_ref()?));
-            now.zip(row.amount.as_ref()).is_some_and(|(now, sent)| now.trim() != sent)
+            let now = find(row).and_then(|found| Some((found.0, value(found, found.0.amount.as_ref()?)?)));
+            now.is_some_and(|(from, now)| {
+                row.amount.as_ref().map_or(!has_rows_amount(row, from), |sent| now.trim() != sent)
+            })
         });
         let mut columns = Vec::new();
         for from in kept.iter().chain(&current.values).filter(|from| !from.rows.is_empty()) {

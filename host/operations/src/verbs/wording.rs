@@ -31,8 +31,12 @@ pub fn sums(rows: &Rows) -> String {
 
 /// A line for each step, and then what follows from all of them.
 pub fn lines(plan: &Plan) -> Vec<String> {
-    let mut lines: Vec<_> =
-        plan.steps.iter().take(MOST_LINES).map(|one| format!("{}: {}", quoted(&one.name, 200), step(one))).collect();
+    let mut lines: Vec<_> = plan
+        .steps
+        .iter()
+        .take(MOST_LINES)
+        .map(|one| format!("{}: {}", quoted(&one.name, 200), step(plan, one)))
+        .collect();
     if let more @ 1.. = plan.steps.len().saturating_sub(MOST_LINES) {
         lines.push(format!("Not shown: {}.", counted(more as u64, "more step")));
     }
@@ -76,10 +80,15 @@ pub fn lines(plan: &Plan) -> Vec<String> {
     lines
 }
 
-fn step(step: &Step) -> String {
+fn step(plan: &Plan, step: &Step) -> String {
     let all = rows(&step.rows);
     let with = if step.rows.is_empty() { String::new() } else { format!(", with {all}") };
-    let refused = counted(step.rows.count, "refused row") + &sums(&step.rows);
+    let kind = match plan.returns {
+        0 => "refused row",
+        returns if returns >= plan.sent.count => "returned row",
+        _ => "refused or returned row",
+    };
+    let refused = counted(step.rows.count, kind) + &sums(&step.rows);
     match step.effect {
         Effect::SendKeptFile => format!("The stored file is sent{with}."),
         Effect::BuildAgain | Effect::BuildForApproval => {

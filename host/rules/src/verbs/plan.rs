@@ -18,6 +18,9 @@ pub struct Plan {
     /// How many of the rows to be sent the partner has refused as duplicates.
     #[serde(default)]
     pub duplicates: u64,
+    /// How many of them the bank has returned.
+    #[serde(default)]
+    pub returns: u64,
     /// The rows that an earlier retry has made due, and that this plan leaves so.
     pub still_owed: Rows,
     /// The files that the partner has of a set that is given up.

@@ -215,3 +215,12 @@ pub async fn list(
     );
     run!(pool, "list_audit", query.fetch_all)
 }
+
+/// When a person last accepted a restore or failover that may have lost entries.
+pub async fn last_loss(pool: &Pool) -> Result<Option<Timestamp>, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::last_loss_of_audit
+           SELECT max(recorded_at) AS "at: Timestamp" FROM accepted_losses WHERE job_id IS NULL AND NOT (standing AND fences_intact)"#
+    );
+    run!(pool, "last_loss_of_audit", query.fetch_one)
+}

@@ -367,6 +367,8 @@ pub enum RefusalDecision {
     WrittenOff,
     /// The partner has it from another file.
     Delivered,
+    /// The partner may have it all the same, and a person has closed the matter without writing it off.
+    Disputed,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

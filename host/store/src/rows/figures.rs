@@ -19,6 +19,8 @@ pub enum RefusalFigure {
     Returned,
     WrittenOff,
     Open,
+    /// The part of a delivery's `open` rows that are in no file, such as invalid ones.
+    Unsent,
 }
 
 /// The part of a figure that comes from one query and has one currency.

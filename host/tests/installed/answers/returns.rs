@@ -80,7 +80,7 @@ async fn an_ach_return_after_two_months_shows_on_its_payment() -> anyhow::Result
     acme.run(&format!("waybill partner statement acme --csv --month {month}")).says(0, &["30.00,,10.00"]);
     acme.until("waybill status", "Incomplete: acme").await?;
 
-    acme.ok("waybill job retry first --reason 'the payee has agreed'");
+    acme.run("waybill job retry first --reason 'the payee has agreed'").says(0, &["1 returned row"]);
     assert_eq!(entries(&acme, "second").await?, ["R-1001 003"]);
     answer(&acme, "return-1-again", ach_return(1)).await?;
     assert_eq!(["first", "second"].map(|key| state(&acme, key)), ["delivered"; 2]);

@@ -5,6 +5,7 @@ use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{ApiHost, Installation, SftpPartner, extra_tool, repository};
 
 #[track_caller]
+#[expect(clippy::disallowed_methods, reason = "a switch of the tests; the host never reads it")]
 pub fn browse(installation: &Installation, address: &str, token: &str, flows: &str) {
     let tools = extra_tool("target/tools/node");
     let pictures = std::env::var("SCREENSHOTS").unwrap_or_default();

@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 use waybill_tests::ApiHost;
 
 use super::single_rows::{bank, refuse};
-use super::{DESTINATIONS, next_file, sql};
+use super::{DESTINATIONS, ids, next_file, sql};
+use crate::answers::answer;
 use crate::http::console::browse;
 
 fn list(acme: &ApiHost, search: &str) -> Value {
@@ -52,6 +53,8 @@ async fn finance_lists_a_suppliers_payments_and_retries_all_refusals_with_one_co
     assert_eq!(totals(&acme, "state:written-off"), (26, (149 + (171..=195).sum::<u32>()).to_string()));
     assert_eq!(totals(&acme, "partner:acme"), (5, "990".to_owned()));
     assert_eq!(totals(&acme, "job:tuesday state:refused").0, 50);
+    assert_eq!(totals(&acme, "state:owed").0, 5);
+    assert_eq!(totals(&acme, "Smith %26 Sons state:accepted").0, 31);
     Ok(())
 }
 
@@ -90,7 +93,18 @@ async fn one_payment_is_dropped_in_the_browser_after_an_approver_has_refused_its
     assert_eq!(totals(&acme, "job:pay"), (4, "100".to_owned()));
     browse(&acme, &acme.admin.url, &acme.admin.token, "droppedPayment");
     assert_eq!(totals(&acme, "state:written-off"), (1, "30".to_owned()));
-    acme.run("waybill job retry pay --dry-run").says(0, &["3 rows (total 70 EUR)"]);
+    let refused = acme.ok("waybill job show pay --json").json()["job"].as_str().unwrap().to_owned();
+    acme.run("waybill job retry pay --reason corrected").says(0, &["3 rows (total 70 EUR)"]);
+    let ready =
+        async || Ok(acme.admin.get("/v1/jobs/pay/files").json["checksum_to_approve"].as_str().map(str::to_owned));
+    let checksum = waybill_tests::wait::until("the rebuilt file", ready).await?;
+    acme.ok(&format!("{approver} waybill job approve pay --checksum {checksum} --reason right"));
+    acme.until("waybill job show pay", "Completed").await?;
+    assert_eq!(ids(&acme, "pay"), [1, 2, 4]);
+    assert_eq!(
+        acme.ok(&format!("waybill job explain {refused} --json")).json()["last_decision"]["reason"],
+        "corrected"
+    );
     Ok(())
 }
 
@@ -121,5 +135,78 @@ async fn the_values_of_a_row_are_no_more_visible_than_its_encrypted_file() -> an
     reader.get("/v1/rows/list?search=state:refused").is(403, &["downloader"]);
     let found = reader.get("/v1/rows/list?search=PO-4712").is(200, &["refused"]);
     assert!(found.json["sums"] == json!([]) && !found.text.contains("AC04"), "{}", found.text);
+    Ok(())
+}
+
+/// The rows of each figure of a job, such as `open 2`.
+fn figures(acme: &ApiHost, key: &str) -> Vec<String> {
+    let story = acme.ok(&format!("waybill job explain {key} --json")).json();
+    let in_words = |one: &Value| format!("{} {}", one["figure"].as_str().unwrap(), one["rows"]);
+    story["refusals"].as_array().unwrap().iter().map(in_words).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn closing_a_dispute_writes_no_row_off_and_the_other_rows_stay_accepted() -> anyhow::Result<()> {
+    let acme = ApiHost::of(bank("", "").await?, "").await?;
+    acme.delivered("a").await?;
+    refuse(&acme, "a", "PART", &[(1, "AC06"), (2, "AC04")]).await?;
+    acme.ok("waybill job give-up a --only 1 --reason 'paid by hand'");
+    let accepted = [1, 2]
+        .map(|id| format!("<TxInfAndSts><OrgnlEndToEndId>{id}</OrgnlEndToEndId><TxSts>ACSC</TxSts></TxInfAndSts>"));
+    let report = format!(
+        "<Document xmlns='urn:iso:std:iso:20022:tech:xsd:pain.002.001.10'><CstmrPmtStsRpt><OrgnlGrpInfAndSts>\
+         <OrgnlMsgId>a</OrgnlMsgId></OrgnlGrpInfAndSts><OrgnlPmtInfAndSts><OrgnlPmtInfId>1</OrgnlPmtInfId>{}\
+         </OrgnlPmtInfAndSts></CstmrPmtStsRpt></Document>",
+        accepted.concat()
+    );
+    answer(&acme, "later.xml", report).await?;
+    acme.until("waybill job explain a", "resend nothing until you know").await?;
+    assert_eq!(figures(&acme, "a"), ["open 2", "refused 2"]);
+    assert_eq!((totals(&acme, "state:open").0, totals(&acme, "state:written-off").0), (2, 0));
+    assert_eq!(acme.ok("waybill job explain a --json").json()["keyed_rows"]["sums"][0]["accepted"], "70");
+
+    acme.ok("waybill job give-up a --reason asked");
+    assert_eq!(figures(&acme, "a"), ["refused 2", "written_off 1"]);
+    assert_eq!((totals(&acme, "state:open").0, totals(&acme, "state:written-off")), (0, (1, "10".to_owned())));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_row_that_waits_after_an_approvers_refusal_is_open_and_is_not_called_missed() -> anyhow::Result<()> {
+    let acme = bank("", "").await?;
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    refuse(&acme, "a", "PART", &[(1, "AC06"), (2, "AC04")]).await?;
+    acme.ok("waybill job give-up a --only 1 --reason canceled; waybill row resend acme 1 --reason 'wanted after all'");
+    acme.ok("waybill job retry a --only 2 --reason corrected");
+    host.stop();
+    acme.edit(DESTINATIONS, "[destination.rules]", "[destination.rules]\napproval = true");
+    let acme = ApiHost::of(acme, "").await?;
+    acme.create("b");
+    acme.until("waybill job explain b --json", "checksum").await?;
+    let approver = acme.client("bob --role approver").environment();
+    acme.until(&format!("{approver} waybill job give-up b --reason 'not today'"), "hold").await?;
+
+    acme.run("waybill status").says(4, &["not today"]).omits(&["missed rows"]);
+    assert_eq!(totals(&acme, "state:open"), (2, "30".to_owned()));
+    assert_eq!(list(&acme, "state:open")["selectable"], 2);
+    assert_eq!(totals(&acme, "job:a state:open"), (1, "20".to_owned()));
+    assert_eq!(figures(&acme, "a"), ["open 1", "refused 2", "unsent 1"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_new_version_of_a_row_does_not_undo_its_write_off() -> anyhow::Result<()> {
+    let acme = bank("", "").await?;
+    acme.edit(DESTINATIONS, "send = 'once'", "send = 'changes'");
+    let acme = ApiHost::of(acme, "").await?;
+    acme.delivered("a").await?;
+    refuse(&acme, "a", "PART", &[(1, "AC06"), (2, "AC04"), (3, "AC04")]).await?;
+    sql(&acme, "UPDATE source.payments SET payee = 'Corrected' WHERE id = 3");
+    assert_eq!(next_file(&acme, "b").await?, [3]);
+    acme.ok("waybill job give-up a --only 1 --reason single; waybill job give-up a --rows written-off --reason rest");
+    sql(&acme, "UPDATE source.payments SET payee = 'Changed' WHERE id < 3");
+    assert_eq!(next_file(&acme, "c").await?, [1, 2]);
+    assert_eq!(totals(&acme, "job:a state:written-off"), (2, "30".to_owned()));
     Ok(())
 }

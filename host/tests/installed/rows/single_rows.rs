@@ -111,6 +111,7 @@ async fn each_refused_row_gets_its_own_decision_and_a_write_off_survives_a_resto
     let _host = restore(&acme).await?;
     recover(&acme).says(0, &["2 rows as written off"]);
     assert_eq!([1, 3].map(|id| row(&acme, &id.to_string())["standing"].clone()), ["written_off", "written_off"]);
+    acme.run("waybill audit --action decisions").says(0, &["may be missing", "paid by hand", "a new account"]);
     sql(&acme, "INSERT INTO source.payments VALUES (5)");
     assert_eq!(next_file(&acme, "c").await?, [5]);
     Ok(())

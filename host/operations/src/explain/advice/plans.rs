@@ -34,7 +34,7 @@ impl Plans {
         let facts = record.facts(pool, Reach::Advice).await?;
         let mut retry = verbs::retry(&facts, false);
         if let Ok(plan) = &mut retry {
-            plan.duplicates = rows::duplicates_in(pool, plan).await?;
+            rows::count_refusals_in(pool, plan).await?;
         }
         let needs_whole_set = facts.has_refused_siblings && facts.named.arrival == Arrival::Delivered;
         let whole_set = set.filter(|_| needs_whole_set).map(|set| JobRef { id: set.job, ..job });
