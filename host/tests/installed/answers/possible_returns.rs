@@ -122,7 +122,10 @@ async fn a_return_that_awaits_a_decision_is_shown_on_its_job_and_its_row() -> an
     let answers = reader.get("/v1/jobs/first/answers");
     assert_eq!([answers.at("/standing/unmatched_answer"), answers.at("/unmatched/0/answer")], [id.as_str(); 2]);
     acme.admin.get("/jobs/first").is(200, &["1 possible return", "return-1.xml", "Show the records to review"]);
-    acme.admin.get("/jobs?q=R-1002").is(200, &[POSSIBLE, "17.50 USD"]);
+    acme.admin.get("/jobs?q=R-1002").is(200, &[POSSIBLE, "20.00 USD"]);
+    acme.admin
+        .get(&format!("/rows/{}", acme.admin.get("/v1/rows?key=R-1002").at("/rows/0/id")))
+        .is(200, &["17.50 USD"]);
     Ok(())
 }
 

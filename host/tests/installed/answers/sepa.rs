@@ -83,7 +83,7 @@ async fn of_two_thousand_payments_exactly_the_two_refused_ones_are_sent_again() 
     acme.until(&format!("{} waybill job explain monday", acme.admin.environment()), "job retry monday").await?;
     acme.until("psql $DB -Atc 'SELECT detail FROM events'", "1,998 of 2,000 accepted").await?;
     let found = bob.get("/jobs?q=R-7").is(200, &["Closed &amp; &lt;b&gt;gone"]);
-    assert_eq!(found.text.matches("The partner refused it").count(), 1);
+    assert_eq!(found.text.matches("badge bad\">Refused").count(), 1);
     let statement = format!("/partners/acme/statement?time_zone={}", zone_at_noon(&acme).replace('+', "%2B"));
     bob.get(&statement).is(200, &["25,000.00 EUR", "24,975.00 EUR", "25.00 EUR", "1,998 rows", "ALDER-000001", "bob"]);
     bob.get(&format!("{statement}&format=csv")).is(200, &[r#"2000,1998,2,"rows","EUR",25000.00,24975.00,25.00,"bob""#]);

@@ -57,7 +57,7 @@ async fn rows_can_be_found_skipped_and_sent_again_and_a_dry_run_changes_nothing(
         waybill_tests::api_host::new_key()
     ))
     .says(0, &["200,000 keys", "status 400"]);
-    acme.admin.get("/jobs?q=987654321").is(200, &["was delivered in the file b.csv"]);
+    acme.admin.get("/jobs?q=987654321").is(200, &["Delivered", "acme, b"]);
     acme.run("waybill partner show acme").says(0, &["sent once", "key is id."]);
     sql(&acme, "INSERT INTO source.payments VALUES (5), (6)");
     browse(&acme, &acme.admin.url, &acme.admin.token, "rows");
