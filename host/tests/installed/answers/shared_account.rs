@@ -98,7 +98,7 @@ async fn the_ach_settings_of_an_earlier_release_are_safe_and_the_built_in_reader
     use_released_reader(&acme, "nacha")?;
     let _host = acme.host().await?;
     acme.delivered("first").await?;
-    let is_refused = |id| acme.ok(&format!("waybill row find {id}")).stdout.contains("refused it");
+    let is_returned = |id| acme.ok(&format!("waybill row find {id}")).stdout.contains("returned it");
     let lines = |file: String| file.split_inclusive('\n').map(str::to_owned).collect::<Vec<_>>();
 
     let mut rejected = lines(ach_return(2).replace("\n621", "\n622").replace("021000020004711", "REJ060300004711"));
@@ -111,7 +111,7 @@ async fn the_ach_settings_of_an_earlier_release_are_safe_and_the_built_in_reader
     answer(&acme, "return-mixed", mixed.concat()).await?;
     let own_trace = answer(&acme, "return-1", ach_return(701)).await?;
     let is_shown = acme.ok(&format!("waybill answer show {own_trace}")).stdout.contains("091000010000701, R-1001");
-    assert_eq!((open, is_refused("R-1002"), is_shown, is_refused("R-1001")), (1, true, true, false));
+    assert_eq!((open, is_returned("R-1002"), is_shown, is_returned("R-1001")), (1, true, true, false));
 
     let manifest = acme.read(MANIFEST)?;
     let built_in =

@@ -57,7 +57,11 @@ async fn api_02_every_route_against_every_role_and_another_tenant() -> anyhow::R
             let name = operation["operationId"].as_str().unwrap();
             let (needs, _) = NEEDS.iter().find(|(_, names)| names.split(' ').any(|one| one == name)).expect(name);
             let ask = |client: &ApiClient, job: &str, destination: &str, query: &str| {
-                let query = if name == "answer.hand_in" && query.is_empty() { "?reason=r" } else { query };
+                let query = match (name, query) {
+                    ("answer.hand_in", "") => "?reason=r",
+                    ("row.list", "") => "?search=4711",
+                    _ => query,
+                };
                 let path =
                     path.replace("{job}", job).replace("{destination}", destination).replace(['{', '}'], "") + query;
                 // For requests about the whole installation, only the role check is tested.
