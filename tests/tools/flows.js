@@ -562,7 +562,10 @@ export async function figures(page) {
   await fitsEachScreen(page, 'figures');
   await page.goto('/partners/acme');
   await follow(page, 'Statement');
-  const link = await page.getByRole('link', { name: /^30.00 USD/ }).first().getAttribute('href');
+  const link = await page
+    .getByRole('link', { name: /^30.00 USD/ })
+    .first()
+    .getAttribute('href');
   assert.match(new URL(link, page.url()).searchParams.get('q'), /^destination:acme month:[-\d]{7} state:written-off$/);
   await fitsEachScreen(page, 'statement-with-returns');
 }

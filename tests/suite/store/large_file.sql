@@ -39,7 +39,7 @@ CREATE FUNCTION sums_row_by_row(senders export_jobs[]) RETURNS jsonb LANGUAGE sq
     ),
     judged AS (
         SELECT currency, amount, max(CASE
-            WHEN job_id IS NULL OR is_disputed OR disputed_rows > 0 THEN NULL
+            WHEN job_id IS NULL OR is_disputed THEN NULL
             WHEN result = 'refused' THEN 'refused'
             ELSE coalesce(
                 (SELECT CASE WHEN said.result <> 'received' OR pending_rows > 0 THEN said.result END

@@ -9,8 +9,8 @@ use super::sources;
 const LIST: &str = "host/docs/error-codes.md";
 
 /// Words that look like codes in the files that refuse requests. Most are the outcomes of requests that succeeded.
-const NOT_ERRORS: &str = "Agrees AlreadyCanceled Answered Approved Bearer Canceled CanceledWhileQueued Confirmed \
-    Continuing Corrected Counting Created Delivering Dismissed Done DryRun Found GivenUp Looked NotSentYet \
+const NOT_ERRORS: &str = "Agrees AlreadyCanceled Answered Approved Bearer Canceled CanceledWhileQueued Completed \
+    Confirmed Continuing Corrected Counting Created Delivering Dismissed Done DryRun Found GivenUp Looked NotSentYet \
     NothingToDismiss Problem Query Queued Reconciled Recorded Released Replayed Resumed Revoked Running Sent Skipped \
     StopAlreadyRequested StopRequested Token WrittenOff";
 

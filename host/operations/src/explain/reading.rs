@@ -7,6 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use futures::future::try_join_all;
 use uuid::Uuid;
+use waybill_rules::ids::TenantId;
 use waybill_rules::job::model::Job;
 use waybill_rules::policy::Conditions;
 use waybill_rules::zone::Zone;
@@ -119,7 +120,7 @@ impl Record {
             purged_at: family.purged_at,
             partner: read_partner_side(pool, &job, &family).await?,
             destination,
-            zone: common.zones.of(job.tenant, job.destination),
+            zone: common.zones.of(TenantId(job.tenant), job.destination),
             tenant_option: common.tenant_options.get(&job.tenant).cloned().flatten(),
             disabled_by,
             waits,
@@ -141,12 +142,12 @@ impl Zones {
         Ok(Self(zones.into_iter().map(|zone| ((zone.tenant, zone.destination), zone.name)).collect()))
     }
 
-    fn of(&self, tenant: Uuid, destination: Uuid) -> Zone {
+    fn of(&self, TenantId(tenant): TenantId, destination: Uuid) -> Zone {
         self.0.get(&(tenant, destination)).and_then(|name| Zone::try_from(name.clone()).ok()).unwrap_or_default()
     }
 }
 
 /// The destination's time zone, or UTC.
-pub(crate) async fn zone(pool: &Pool, tenant: Uuid, destination: Uuid) -> Result<Zone, StoreError> {
+pub(crate) async fn zone(pool: &Pool, tenant: TenantId, destination: Uuid) -> Result<Zone, StoreError> {
     Ok(Zones::read(pool, &[destination]).await?.of(tenant, destination))
 }

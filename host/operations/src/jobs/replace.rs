@@ -98,7 +98,7 @@ pub async fn replace(pool: &Pool, job: JobRef, request: ReplaceRequest) -> Resul
     if explain::kept_file::source_of_replacement(&conditions) == Some(Consequence::BuiltAnew)
         && family.arrivals().next().is_none()
     {
-        let zone = explain::zone(pool, job.tenant, job.destination).await?;
+        let zone = explain::zone(pool, TenantId(job.tenant), job.destination).await?;
         notes.extend(old_dates(family.original(&job).created_at, &conditions, &zone));
     }
     let note = job

@@ -309,7 +309,7 @@ async fn jobs_named(
     for destination in destinations.iter().copied() {
         let zone = match request.filter.get("zone") {
             Some(name) => times::zone(Some(name.to_owned()))?,
-            None => explain::zone(pool, request.tenant, destination).await?,
+            None => explain::zone(pool, TenantId(request.tenant), destination).await?,
         };
         jobs.extend(lists::delivered_between(pool, destination, statement::month(Some(month), &zone, now)?.1).await?);
     }

@@ -11,6 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use uuid::Uuid;
+use waybill_rules::ids::TenantId;
 use waybill_rules::zone::Zone;
 use waybill_store::rows::figures::RefusalFigure;
 use waybill_store::statements::{self, StatedArrival, StatedDelivery, StatedFiles, StatedTotal};
@@ -55,7 +56,7 @@ pub async fn read(
     let destination = destinations::existing(pool, tenant, typed).await?;
     let zone = match time_zone {
         Some(name) => times::zone(Some(name))?,
-        None => explain::zone(pool, tenant, destination).await?,
+        None => explain::zone(pool, TenantId(tenant), destination).await?,
     };
     let (now, state) = (store::clock(pool).await?, store::destination_state(pool, destination).await?);
     let (first, time) = self::month(month, &zone, now)?;
