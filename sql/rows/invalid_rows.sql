@@ -15,7 +15,7 @@ BEGIN
         RETURN false;
     END IF;
     FOR one IN SELECT * FROM jsonb_to_recordset(invalid) AS listed (key uuid, words text[], cause text) LOOP
-        SELECT * INTO STRICT entry FROM entries_of_row(one.key) WHERE batch_id = of_batch;
+        SELECT * INTO STRICT entry FROM entries_of_row(one.key) WHERE batch_id + 0 = of_batch;
         PERFORM add_owed_rows(this_batch, ARRAY[entry.key], ARRAY[entry.digest], 'bad');
         UPDATE row_debts SET why = 'bad', words = one.words, cause = one.cause, carried_by = NULL, position = NULL,
                              owed_by = CASE WHEN leaves_out THEN owed_by ELSE owed_by + id_range_of(this_batch) END
