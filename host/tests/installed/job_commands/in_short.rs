@@ -66,7 +66,7 @@ async fn the_short_form_and_the_receipt_never_leave_out_a_refusal() -> anyhow::R
     in_short(&acme, &job, 80, &["checksum verified", "has until"]);
     acme.server.put("/PO-1.csv.ack", "NO PO-1 wrong totals")?;
     acme.tells(&job, "refused it").await?;
-    let told = in_short(&acme, &job, 100, &["contradicts", "waybill job create --destination acme"]);
+    let told = in_short(&acme, &job, 100, &["had reached acme", "waybill job create --destination acme"]);
     assert_eq!(told.stdout.lines().next(), Some("acme refused PO-1.csv: wrong totals."));
     acme.run(&format!("waybill job receipt {job}"))
         .says(0, &["verified. The partner refused this file: wrong totals."]);
