@@ -474,7 +474,7 @@ export async function rows(page) {
     await confirm(page, { Keys: key, Reason: 'They asked for it' }, answer);
   }
   await search(page, '5');
-  await sees(page.getByRole('row', { name: /Written off/ }), 'It was sent by hand');
+  await sees(page.getByRole('row', { name: /Written off/ }), 'They asked for it');
 }
 
 export async function balance(page) {
