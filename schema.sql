@@ -817,10 +817,8 @@ CREATE TABLE destination_versions (
     -- These signers signed the newest bundle that had this version. It is null unless a host that requires signatures
     -- has activated the version.
     signed_by text[],
-    -- When that bundle's list of files was created. Hosts refuse an older bundle of the same partner.
-    signed_at timestamp with time zone,
-    -- The digest of that list, which tells apart two lists of the same time.
-    signed_list text
+    -- When the list of files of the newest signed bundle with this version was created.
+    signed_at timestamp with time zone
 );
 ALTER TABLE destination_versions ADD CONSTRAINT destination_versions_pkey PRIMARY KEY (destination_id, digest);
 CREATE UNIQUE INDEX uq_destination_versions_in_force ON destination_versions USING btree (destination_id) WHERE (in_force_since IS NOT NULL);
@@ -2514,6 +2512,20 @@ ALTER TABLE session_slots ALTER COLUMN turn ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE session_slots ADD CONSTRAINT session_slots_pkey PRIMARY KEY (holder);
 GRANT DELETE ON session_slots TO waybill_reconciler, waybill_recovery, waybill_worker;
 GRANT SELECT ON session_slots TO waybill_reconciler, waybill_recovery, waybill_worker;
+
+-- The newest signed copy of each bundle that a host has accepted whole. Hosts that require signatures serve no older
+-- one.
+CREATE TABLE signed_bundles (
+    -- The partner's name in partner.toml.
+    partner text NOT NULL,
+    -- When the copy's list of files was created.
+    signed_at timestamp with time zone NOT NULL,
+    -- The digest of that list, which tells apart two lists of the same time.
+    list text NOT NULL
+);
+ALTER TABLE signed_bundles ADD CONSTRAINT signed_bundles_pkey PRIMARY KEY (partner);
+GRANT SELECT ON signed_bundles TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
 
 -- Each row records that a job's latest export was empty, or below the contract's min_rows or min_percent. The job then
 -- waits for approval, or ends without a file.

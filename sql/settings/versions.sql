@@ -61,7 +61,8 @@ COMMENT ON FUNCTION revision_of IS
 GRANT EXECUTE ON FUNCTION revision_of TO PUBLIC;
 
 CREATE FUNCTION may_take_effect(
-    this_host text, host_directory text, occasion text, destination uuid, host_revision integer, host_digest text
+    this_host text, host_directory text, occasion text, destination uuid, host_revision integer, host_digest text,
+    host_signed_at timestamptz
 ) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -76,9 +77,24 @@ BEGIN
     SELECT * INTO active
     FROM public.destination_versions
     WHERE destination_id = destination AND in_force_since IS NOT NULL;
-    -- There is nothing to decide if no version or this one is active. If both have a revision number, a higher one
-    -- wins.
-    IF NOT FOUND OR active.digest = host_digest OR host_revision > nullif(active.revision, 0) THEN
+    IF NOT FOUND OR active.digest = host_digest THEN
+        RETURN true;
+    END IF;
+    -- Between signed copies, the date alone decides. A host presents no copy that is older than one which was accepted
+    -- whole, so an earlier date here means that the later copy was partly refused.
+    IF host_signed_at IS NOT NULL THEN
+        IF NOT EXISTS (
+            SELECT FROM public.served_versions AS other
+            WHERE destination_id = destination AND digest = active.digest AND host_id <> this_host
+              AND public.is_still_served(other)
+        ) THEN
+            RETURN true;
+        ELSIF active.signed_by IS NOT NULL THEN
+            RETURN host_signed_at > active.signed_at;
+        END IF;
+    END IF;
+    -- If both have a revision number, a higher one wins.
+    IF host_revision > nullif(active.revision, 0) THEN
         RETURN true;
     END IF;
     SELECT * INTO host_version FROM public.destination_versions
@@ -177,7 +193,8 @@ END $$;
 COMMENT ON FUNCTION may_take_effect IS
     'True if a host''s version of a destination should become the active one. occasion is start (the host begins to '
     'serve the destination), edit (its files changed while it ran), comparison (a periodic check) or reconnected (such '
-    'a check soon after connecting to the database, when other hosts may not have reported yet).';
+    'a check soon after connecting to the database, when other hosts may not have reported yet). host_signed_at is '
+    'null unless the host requires signatures.';
 GRANT EXECUTE ON FUNCTION may_take_effect TO PUBLIC;
 
 CREATE FUNCTION activate_version(this_host text, host_directory text, occasion text, version jsonb,
@@ -188,8 +205,14 @@ DECLARE
     signers CONSTANT text := describe_signers(version);
     stored destination_versions := add_version(version);
     former destination_versions;
-    -- True if the files changed while this host ran, or since the last process read its directory.
+    -- True if the files changed while this host ran, or since the last process read its directory, or if they were
+    -- signed after the active ones.
     is_edit boolean := occasion = 'edit'
+        OR EXISTS (
+            SELECT FROM destination_versions
+            WHERE destination_id = stored.destination_id AND in_force_since IS NOT NULL
+              AND signed_at < presented.signed_at
+        )
         OR (
             occasion = 'start'
             AND EXISTS (
@@ -201,12 +224,9 @@ DECLARE
     this_transaction CONSTANT timestamptz := transaction_timestamp();
 BEGIN
     removed := '{}';
-    -- Signatures are recorded only for a version that becomes active. Hosts refuse bundles that were signed earlier, so
-    -- a version that never became active could otherwise lock out the others.
-    UPDATE destination_versions
-    SET signed_by = presented.signed_by, signed_at = presented.signed_at, signed_list = presented.signed_list
-    WHERE destination_id = stored.destination_id AND digest = stored.digest
-      AND presented.signed_at >= coalesce(signed_at, '-infinity');
+    UPDATE destination_versions SET signed_by = presented.signed_by, signed_at = presented.signed_at
+    WHERE destination_id = stored.destination_id AND digest = stored.digest AND signers IS NOT NULL
+      AND (presented.signed_at >= coalesce(signed_at, '-infinity') OR in_force_since IS NULL);
     IF stored.in_force_since IS NOT NULL THEN
         -- The version is already active, so only its receiver and signers can be new.
         PERFORM sync_receiver(stored, stored);
@@ -219,11 +239,12 @@ BEGIN
     END IF;
     UPDATE destination_versions SET in_force_since = NULL
     WHERE destination_id = stored.destination_id AND in_force_since IS NOT NULL RETURNING * INTO former;
-    -- A bundle that had no revision number for a while may reuse an earlier number for different contents, so the
-    -- stored details of the version are replaced.
-    IF stored.revision > 0
-       AND EXISTS (SELECT FROM destination_versions WHERE destination_id = stored.destination_id AND revision = 0)
-    THEN
+    -- A bundle that is signed, or had no revision number for a while, may reuse an earlier number for different
+    -- contents, so the stored details of the version are replaced.
+    IF stored.revision > 0 AND (
+        signers IS NOT NULL
+        OR EXISTS (SELECT FROM destination_versions WHERE destination_id = stored.destination_id AND revision = 0)
+    ) THEN
         UPDATE destination_versions
         SET (query_digest, parameters, description, required_parameters, typed_parameters, receiver) = (
             SELECT query_digest, parameters, description, required_parameters, typed_parameters, receiver
@@ -237,8 +258,7 @@ BEGIN
     SET in_force_since = clock_timestamp(), was_edited = was_edited OR is_edit,
         chosen_at = CASE WHEN chosen_at IS NULL OR is_edit THEN clock_timestamp() ELSE chosen_at END
     WHERE destination_id = stored.destination_id AND digest = stored.digest;
-    -- An unsigned copy of a version must not show the signers of an earlier, signed copy. `signed_at` is kept, so that
-    -- older signed copies are still refused.
+    -- An unsigned copy of a version must not show the signers of an earlier, signed copy.
     UPDATE destination_versions SET signed_by = NULL
     WHERE destination_id = stored.destination_id AND digest = stored.digest
       AND signers IS NULL AND signed_by IS NOT NULL;

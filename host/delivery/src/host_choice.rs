@@ -2,16 +2,17 @@
 //!
 //! Hosts can serve different versions of a bundle. To build a job, a host needs the `row_key`, the receiver and the
 //! protection (encryption and signing) of the active version. For a scheduled job, it also needs the job's queries and
-//! its schedule.
+//! its schedule. Where signatures are required, it needs the newest signed copy.
 
 use std::time::Duration;
 
 use uuid::Uuid;
 use waybill_bundle::Protection;
+use waybill_bundle::signatures::SignedCopy;
 use waybill_plugin::ServedDestination;
 use waybill_rules::policy::DestinationRules;
 use waybill_rules::schedule::PERIOD;
-use waybill_store::{PolicyFacts, Pool, StoreError, scheduled_jobs};
+use waybill_store::{PolicyFacts, Pool, StoreError, scheduled_jobs, signed_bundles};
 
 /// How long a job waits if no running host has its queries. An approval or a changed bundle wakes it earlier.
 const WAIT_FOR_A_HOST: Duration = Duration::from_secs(15);
@@ -25,13 +26,19 @@ pub(crate) enum HostChoice {
 }
 
 /// Decides whether this host may handle the job. This comes before policy, because the rules of another version of the
-/// bundle might reject the job. It reads the database only for a job with a period.
+/// bundle might reject the job. It reads the database only for a signed bundle, or a job with a period.
 pub(crate) async fn choose_host(
     pool: &Pool,
     job: Uuid,
     facts: &PolicyFacts,
     served: Option<&ServedDestination>,
 ) -> Result<HostChoice, StoreError> {
+    if let Some(served) = served
+        && is_outdated(pool, served).await?
+    {
+        tracing::debug!(%job, "the job is left to a host with the newest signed bundle");
+        return Ok(HostChoice::Elsewhere(soon()));
+    }
     if facts.conditions.awaited_pieces().is_some() {
         return Ok(HostChoice::Here(None));
     }
@@ -83,6 +90,13 @@ pub(crate) async fn choose_host(
     }
     tracing::debug!(%job, has_queries, knows_schedule, "the scheduled job is left to a host with its bundle");
     Ok(HostChoice::Elsewhere(if bound.are_served { soon() } else { WAIT_FOR_A_HOST }))
+}
+
+/// True if another host has accepted a newer signed copy. The registrar finds that out only at its next scan.
+async fn is_outdated(pool: &Pool, ServedDestination { bundle, .. }: &ServedDestination) -> Result<bool, StoreError> {
+    let Some(own) = bundle.signed() else { return Ok(false) };
+    let newest = signed_bundles::newest(pool, Some(&bundle.partner)).await?.pop();
+    Ok(newest.is_some_and(|one| own.copy.outdated_by(&SignedCopy { at: one.at.0, list: one.list }).is_some()))
 }
 
 /// True if this host's bundle lacks encryption or signing that the active version has. Unlike the database's check,

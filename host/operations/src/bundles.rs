@@ -12,7 +12,7 @@ use std::path::Path;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_bundle::signatures::SignaturePolicy;
+use waybill_bundle::signatures::{SignaturePolicy, SignedCopy};
 use waybill_bundle::{BundleFault, Limits, Manifest};
 use waybill_plugin::{Destination, ExaminedBundle, examine_preferring};
 use waybill_rules::ids::{DestinationId, TenantId};
@@ -40,6 +40,18 @@ pub struct Bundles {
     signatures: Option<SignaturePolicy>,
 }
 
+/// Gives an error to each signed bundle that is older than one which a host has accepted.
+async fn add_outdated(pool: &Pool, all: &mut [ExaminedBundle], partners: &Path) -> Result<(), OperationError> {
+    let newest = store::signed_bundles::newest(pool, None).await?.into_iter();
+    let newest: HashMap<_, _> = newest.map(|one| (one.partner, SignedCopy { at: one.at.0, list: one.list })).collect();
+    for bundle in all.iter_mut().filter(|bundle| bundle.problems.is_empty()) {
+        let known = bundle.manifest.as_ref().and_then(|manifest| newest.get(&manifest.partner));
+        let why = known.and_then(|known| SignedCopy::claimed_by(&partners.join(&bundle.bundle))?.outdated_by(known));
+        bundle.problems.extend(why.map(|what| waybill_bundle::BundleFault::OnRecord { what }));
+    }
+    Ok(())
+}
+
 impl Bundles {
     /// Reads the partners directory, on a thread that may block.
     pub async fn read(
@@ -59,6 +71,9 @@ impl Bundles {
             examine_preferring(&partners, &most, Some(&facts), policy.as_ref(), rank)
         })
         .await??;
+        if signatures.is_some() {
+            add_outdated(pool, &mut all, &directory).await?;
+        }
         crate::unserved::add_plugin_errors(&mut all, &in_database, &database, &directory, compiled).await?;
         let here: HashSet<Uuid> =
             all.iter().flat_map(|bundle| &bundle.destinations).map(|destination| destination.id).collect();

@@ -37,6 +37,9 @@ pub struct DestinationProfile {
     /// Who has signed the bundle of the active version. It is empty unless hosts require signatures.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub signed_by: Vec<String>,
+    /// The date in that bundle's `signed-files.txt`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signed_at: Option<waybill_store::Timestamp>,
     /// In sentences.
     pub contract: Vec<String>,
     /// The latest since its server or contract changed.
@@ -211,6 +214,7 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
         .await?,
         revision: terms.revision,
         signed_by: terms.signed_by,
+        signed_at: terms.signed_at,
         protection: Protection::from_stored(&terms.rules).beyond(&Protection::default()),
         contract: crate::partners::contract_in_words(&contract),
         check: check.map(|check| server_check::summarize(&check, &contract, &names, &limits)),

@@ -321,6 +321,12 @@ impl Examination {
                  their destinations, or set `approval = true`.",
             ),
             check(
+                AttentionKind::UnsignedUrlFile,
+                self.hosts.iter().flat_map(|host| host.report.unsigned_url_files.clone()),
+                "Signatures do not protect the choice of the database. Copy the file to the same place on every host, \
+                 then change `url_file` and have the bundle signed again.",
+            ),
+            check(
                 AttentionKind::ExpiryUnknown,
                 expiries().filter(|one| one.at.is_none() && one.unusable.is_none()).map(|one| one.what.clone()),
                 "The host cannot determine when these credentials expire.",
@@ -332,8 +338,8 @@ impl Examination {
         let mut diagnosis = check(
             AttentionKind::Bundles,
             self.hosts.iter().flat_map(|host| host.report.refused_bundles.clone()),
-            "Fix the bundle. Until then, hosts that loaded an earlier version keep delivering with it, unless the \
-             change requires encryption, signing or approval.",
+            "Fix what the finding names. Until then, hosts keep delivering with the version that they had loaded, \
+             unless a finding says that jobs wait. `waybill host list` shows what each host refuses.",
         );
         for (why, unchanged) in self.hosts.iter().flat_map(|host| &host.report.refused_destinations) {
             diagnosis.destinations.entry(why.clone()).or_default().extend(unchanged);

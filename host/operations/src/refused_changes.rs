@@ -9,6 +9,8 @@ use waybill_store::{Pool, StoreError, obstacles};
 pub(crate) struct RefusedChanges {
     refused: HashSet<Uuid>,
     served: HashSet<Uuid>,
+    /// The destinations that a host serves although it refuses their files.
+    served_as_before: HashSet<Uuid>,
 }
 
 impl RefusedChanges {
@@ -22,7 +24,10 @@ impl RefusedChanges {
 
     pub fn of(hosts: &[Host]) -> Self {
         let workers = || hosts.iter().filter(|host| host.runs(HostRole::Worker));
+        let served_as_before = workers()
+            .flat_map(|host| host.report.refused_destinations.values().flatten().filter(|id| host.serves.contains(id)));
         Self {
+            served_as_before: served_as_before.copied().collect(),
             refused: workers().flat_map(|host| host.report.refused_destinations.values().flatten()).copied().collect(),
             served: workers().flat_map(|host| host.serves.iter()).copied().collect(),
         }
@@ -36,9 +41,11 @@ impl RefusedChanges {
     /// It leaves out the host's reason, which can quote the settings of other tenants.
     pub fn in_words(&self, destination: Uuid) -> Option<&'static str> {
         self.refused.contains(&destination).then_some(if self.jobs_wait(destination) {
-            "its changed settings have an error, and its jobs wait until that is fixed in the bundle"
-        } else {
+            "hosts refuse its bundle, and its jobs wait until that is fixed"
+        } else if self.served_as_before.contains(&destination) {
             "its changed settings have an error, and files are still sent with the previous ones"
+        } else {
+            "a host refuses its own copy of the bundle, and the other hosts send the files"
         })
     }
 }

@@ -32,6 +32,7 @@ use crate::sandbox::reported::{PluginReport, bounded_name};
 use crate::sandbox::source_wait::SourceWait;
 use crate::sandbox::versions::{AnswersWorld, BuilderWorld, DeliverCall, DestinationWorld};
 use crate::sandbox::worlds::{self, CallIdentity, RedactionSet, State};
+use waybill_bundle::signatures::Signed;
 use waybill_bundle::{ComponentFile, DataMember, Manifest, Member, RefusedDestination};
 
 #[derive(Clone)]
@@ -54,6 +55,8 @@ pub(crate) struct Prepared {
     pub declarations: Declarations,
     /// Warnings about the components that do not prevent serving them.
     pub warnings: Vec<String>,
+    pub signed: Option<Signed>,
+    pub unsigned_url_files: Vec<String>,
     pub builder: Option<Arc<dyn BuilderWorld>>,
     pub destination: Option<Arc<dyn DestinationWorld>>,
     /// The plugin that signs requests, if `destination` is a built-in one.
@@ -114,6 +117,16 @@ impl std::fmt::Debug for Bundle {
 }
 
 impl Bundle {
+    /// Who has signed it, and when. It is set only where signatures are required.
+    pub fn signed(&self) -> Option<&Signed> {
+        self.prepared.signed.as_ref()
+    }
+
+    /// A warning for each `url_file` that the signatures cannot protect.
+    pub fn unsigned_url_files(&self) -> &[String] {
+        &self.prepared.unsigned_url_files
+    }
+
     #[expect(clippy::expect_used, reason = "the loader checks a bundle before it hands out any copy")]
     pub(crate) fn prepared_mut(&mut self) -> &mut Prepared {
         Arc::get_mut(&mut self.prepared).expect("a bundle that is being loaded has one owner")

@@ -81,8 +81,7 @@ impl Host {
         let (registrar, served) = Box::pin(registrar(&mut parts)).await?.unzip();
         Box::pin(parts.heartbeat(
             HostRole::ALL.into_iter().filter(|role| has(*role)).collect(),
-            registrar.as_deref().map(Registrar::refusals),
-            registrar.as_deref().map(Registrar::refused_protection),
+            registrar.as_deref(),
             url.clone(),
         ))
         .await?;

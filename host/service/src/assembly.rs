@@ -290,8 +290,7 @@ impl Assembly<'_> {
     pub async fn heartbeat(
         &mut self,
         roles: Vec<HostRole>,
-        refusals: Option<watch::Receiver<waybill_store::hosts::Refusals>>,
-        refused_protection: Option<watch::Receiver<waybill_store::hosts::RefusedProtection>>,
+        registrar: Option<&waybill_upkeep::Registrar>,
         listens_at: Option<String>,
     ) -> anyhow::Result<()> {
         let (config, drains) = (self.config, roles.contains(&HostRole::Upkeep));
@@ -314,9 +313,11 @@ impl Assembly<'_> {
                 .map(|own| config.http.public_url.as_ref().map_or(own, |url| url.trim_end_matches('/').to_owned())),
             ..HostReport::default()
         };
+        let refusals = registrar.map(waybill_upkeep::Registrar::refusals);
         let heartbeat = Heartbeat {
             refusals: refusals.clone(),
-            refused_protection,
+            refused_protection: registrar.map(waybill_upkeep::Registrar::refused_protection),
+            signers: registrar.map(waybill_upkeep::Registrar::signers),
             pool: self.any_pool()?,
             pools: self.pools.clone(),
             name: self.name.clone(),

@@ -54,6 +54,15 @@ pub fn host_faults(config: &Config, with_secrets: bool) -> Vec<String> {
     faults
 }
 
+/// Returns the errors and the warnings about the allowed signers with which a host would still start.
+pub fn signers_findings(config: &Config) -> (Option<String>, Option<String>) {
+    let loads_bundles = config.runs(HostRole::Worker) || config.runs(HostRole::Upkeep);
+    let Some(policy) = config.signature_policy().filter(|_| loads_bundles) else { return (None, None) };
+    let Ok(allowed) = policy.read_signers() else { return (None, None) };
+    let in_table = |text| format!("[signatures] {text}");
+    (policy.shortage_of(&allowed).map(in_table), policy.damage_of(&allowed).map(in_table))
+}
+
 fn database_fault(config: &Config, with_secrets: bool) -> Option<String> {
     // A path in the URL can contain the database role's name, so the URL is checked with a role that this host uses.
     let logins = [(HostRole::Worker, Role::Worker), (HostRole::Upkeep, Role::Recovery)];

@@ -11,9 +11,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use waybill_broker::Nats;
-use waybill_plugin::Registry;
+use waybill_plugin::{Bundle, Registry};
 use waybill_rules::job::status::Role;
-use waybill_store::hosts::{self, HEARTBEAT, HostReport, HostRole, Refusals, RefusedProtection};
+use waybill_store::hosts::{self, HEARTBEAT, HostReport, HostRole, Refusals, RefusedProtection, Signer};
 use waybill_store::{Pool, SchemaError, StoreError};
 
 use crate::expiries::Expiries;
@@ -29,6 +29,7 @@ pub(crate) struct Heartbeat {
     /// Why bundles are refused. A host that only serves the API loads no bundles.
     pub refusals: Option<watch::Receiver<Refusals>>,
     pub refused_protection: Option<watch::Receiver<RefusedProtection>>,
+    pub signers: Option<watch::Receiver<Vec<Signer>>>,
     pub nats: Option<Nats>,
     pub data: PathBuf,
     /// The fields of the report that never change.
@@ -45,6 +46,8 @@ pub(crate) struct Heartbeat {
 pub(crate) struct Beat {
     at: Instant,
     refused: Refusals,
+    refused_protection: RefusedProtection,
+    signers: Vec<Signer>,
     serves: Vec<Uuid>,
     broker_unreachable: bool,
     database_full: bool,
@@ -60,6 +63,9 @@ impl Heartbeat {
             None => false,
         };
         let refused = self.refusals.as_ref().map(|refusals| refusals.borrow().clone()).unwrap_or_default();
+        let refused_protection =
+            self.refused_protection.as_ref().map(|asked| asked.borrow().clone()).unwrap_or_default();
+        let signers = self.signers.as_ref().map(|signers| signers.borrow().clone()).unwrap_or_default();
         let reload = self.last_reload.borrow().clone();
         let since_full = waybill_store::since_disk_was_full();
         let database_full = since_full.is_some_and(|since| since < self.disk_full_for);
@@ -67,6 +73,8 @@ impl Heartbeat {
             last.at.elapsed() < HEARTBEAT
                 && last.serves == serves
                 && last.refused == refused
+                && last.refused_protection == refused_protection
+                && last.signers == signers
                 && last.reload == reload
                 && last.database_full == database_full
                 && last.broker_unreachable == broker_unreachable
@@ -90,10 +98,10 @@ impl Heartbeat {
         }
         let theirs = waybill_store::clock(&self.pool).await?;
         let retired = waybill_store::retirements::retired(&self.pool).await?;
-        let refused_protection =
-            self.refused_protection.as_ref().map(|asked| asked.borrow().clone()).unwrap_or_default();
         let report = HostReport {
-            refused_protection,
+            refused_protection: refused_protection.clone(),
+            signers: signers.clone(),
+            unsigned_url_files: unsigned_url_files(&self.registry),
             refused_bundles: refused.keys().cloned().collect(),
             refused_destinations: refused.clone(),
             clock_ahead_seconds: (waybill_telemetry::wall_clock() - theirs).as_seconds_f64(),
@@ -115,7 +123,16 @@ impl Heartbeat {
             ..self.report.clone()
         };
         hosts::heartbeat(&self.pool, &self.name, &self.roles, &serves, &report).await?;
-        *last = Some(Beat { at: Instant::now(), refused, serves, broker_unreachable, database_full, reload });
+        *last = Some(Beat {
+            at: Instant::now(),
+            refused,
+            refused_protection,
+            signers,
+            serves,
+            broker_unreachable,
+            database_full,
+            reload,
+        });
         Ok(())
     }
 
@@ -135,6 +152,14 @@ pub(crate) async fn wake_on_change<T>(mut facts: watch::Receiver<T>, heartbeat: 
     while facts.changed().await.is_ok() {
         heartbeat.notify_one();
     }
+}
+
+fn unsigned_url_files(registry: &Registry) -> Vec<String> {
+    let of_bundle = |bundle: Arc<Bundle>| {
+        let warnings = bundle.unsigned_url_files().iter();
+        warnings.map(|warning| format!("in bundle {}, {warning}", bundle.directory)).collect::<Vec<_>>()
+    };
+    registry.bundles().into_iter().flat_map(of_bundle).collect()
 }
 
 fn signs_finished_files(registry: &Registry, retired: &[Uuid]) -> Vec<String> {

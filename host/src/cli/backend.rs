@@ -136,7 +136,7 @@ impl Backend {
         Ok(self.embedded || (!self.has_database() && app::has_embedded(&self.config) && self.remote()?.is_none()))
     }
 
-    fn has_database(&self) -> bool {
+    pub fn has_database(&self) -> bool {
         self.embedded || self.config.database.url.is_some()
     }
 

@@ -61,6 +61,7 @@ struct Report {
     secrets_checked: bool,
     /// The errors in the configuration. Each bundle has its own list.
     faults: Vec<String>,
+    warnings: Vec<String>,
     /// Null if they were not checked.
     bundles: Option<Vec<CheckedBundle>>,
 }
@@ -78,13 +79,15 @@ impl Check {
     async fn run(self, file: Option<&Path>, output: Output) -> anyhow::Result<Ended> {
         let Self { partners, no_bundles, secrets, roles, compiled } = self;
         let (config, mut faults) = Config::load_with_faults(file);
-        let mut bundles = None;
+        let (mut bundles, mut warnings) = (None, Vec::new());
         if let Some(mut config) = config {
             if !roles.is_empty() {
                 config.host.roles = roles;
             }
             faults.extend(check::host_faults(&config, secrets));
-            faults.extend(retention_faults(&config));
+            let (shortage, damage) = check::signers_findings(&config);
+            faults.extend(shortage.into_iter().chain(retention_faults(&config)));
+            warnings.extend(damage);
             if !no_bundles {
                 let partners = partners.as_deref().unwrap_or(&config.directories.partners);
                 match std::fs::read_dir(partners) {
@@ -98,7 +101,7 @@ impl Check {
         }
         let valid = faults.is_empty() && bundles.iter().flatten().all(|bundle| bundle.faults.is_empty());
         let file = file.map(|file| file.display().to_string());
-        let report = Report { valid, file, secrets_checked: secrets, faults, bundles };
+        let report = Report { valid, file, secrets_checked: secrets, faults, warnings, bundles };
         output.answer(&report, || report.text())?;
         Ok(if valid { Ended::Done } else { Ended::Refused })
     }
@@ -131,6 +134,7 @@ fn retention_faults(config: &Config) -> Vec<String> {
 impl Report {
     fn text(&self) -> String {
         let mut lines: Vec<_> = self.faults.iter().map(|fault| format!("error: {fault}")).collect();
+        lines.extend(self.warnings.iter().map(|warning| format!("warning: {warning}")));
         let mut count = self.faults.len();
         for CheckedBundle { bundle, faults, warnings } in self.bundles.iter().flatten() {
             lines.extend(faults.iter().map(|fault| format!("error: bundle {bundle}: {fault}")));

@@ -91,6 +91,10 @@ pub struct HostReport {
     /// For each destination, the protection that its refused files ask for. No host sends with less.
     #[schemars(with = "BTreeMap<String, Vec<String>>")]
     pub refused_protection: RefusedProtection,
+    /// Who has signed the bundles that it serves. It is empty unless the host requires signatures.
+    pub signers: Vec<Signer>,
+    /// One sentence for each `url_file` that the editors of a signed bundle can replace.
+    pub unsigned_url_files: Vec<String>,
     /// Where browsers reach its console; null if it has none.
     pub console_url: Option<String>,
     /// Its last reload was refused, so it runs with earlier settings.
@@ -105,6 +109,29 @@ pub struct HostReport {
     pub database_full: bool,
     /// The latest gap that a failed write has left in its journal.
     pub journal_gap: Option<JournalGap>,
+}
+
+/// A key in a host's `allowed_signers`, and the bundles that depend on it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Signer {
+    pub name: String,
+    /// The key's fingerprint. It is null in the entry for all keys of a person who has signed with several.
+    pub key: Option<String>,
+    /// The bundles that it has signed.
+    pub bundles: Vec<String>,
+    /// Those that the host would stop serving if it were removed.
+    pub needed_for: Vec<String>,
+}
+
+impl Signer {
+    pub const COLUMNS: [&str; 4] = ["signer", "key", "has signed", "removing it stops"];
+
+    /// Its row in a table with those columns.
+    pub fn cells(&self) -> [String; 4] {
+        let listed = |bundles: &[String]| if bundles.is_empty() { "nothing".to_owned() } else { bundles.join(", ") };
+        let key = self.key.clone().unwrap_or_else(|| "all keys".to_owned());
+        [self.name.clone(), key, listed(&self.bundles), listed(&self.needed_for)]
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

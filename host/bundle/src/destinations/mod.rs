@@ -11,6 +11,7 @@ mod counting;
 pub(crate) mod list;
 mod members;
 mod name_parameters;
+pub(crate) mod outline;
 mod pieces;
 pub(crate) mod refused;
 mod row_keys;

@@ -12,11 +12,15 @@ use super::NAMESPACE;
 /// Each job records its signers' names in an indexed column, whose size is limited.
 const LONGEST_NAME: usize = 100;
 
-#[derive(Debug)]
-pub(super) struct AllowedSigners(Vec<Entry>);
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AllowedSigners {
+    entries: Vec<Entry>,
+    /// What is wrong with each line that cannot be read. OpenSSH passes over such a line too.
+    pub(super) damaged: Vec<String>,
+}
 
 /// One line of the file.
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct Entry {
     line: usize,
     names: Vec<String>,
@@ -28,20 +32,30 @@ struct Entry {
 }
 
 impl AllowedSigners {
-    /// An error names the line, and says what is wrong with it.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Self {
         let lines =
             (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-        let entries =
-            lines.map(|(number, line)| Entry::parse(number, line).map_err(|what| format!("line {number} {what}")));
-        entries.collect::<Result<_, _>>().map(Self)
+        let mut allowed = Self::default();
+        for (number, line) in lines {
+            match Entry::parse(number, line) {
+                Ok(entry) => allowed.entries.push(entry),
+                Err(what) => allowed.damaged.push(format!("line {number} {what}")),
+            }
+        }
+        allowed
+    }
+
+    /// Also allows those whom `other` allows.
+    pub fn add(&mut self, mut other: Self) {
+        other.entries.retain(|entry| !self.entries.contains(entry));
+        self.entries.extend(other.entries);
     }
 
     /// The name of the person who may sign with this key, or else why nobody may. A signature has no time of its own, so
     /// the key must have been valid at some time in the `period` since its list was created.
-    pub fn person(&self, key: &KeyData, period: &Range<OffsetDateTime>) -> Result<&str, String> {
+    pub(super) fn person(&self, key: &KeyData, period: &Range<OffsetDateTime>) -> Result<&str, String> {
         let mut why = "is not among the allowed signers".to_owned();
-        for entry in self.0.iter().filter(|entry| entry.key == *key) {
+        for entry in self.entries.iter().filter(|entry| entry.key == *key) {
             let is_current = entry.valid_after.is_none_or(|after| after <= period.end)
                 && entry.valid_before.is_none_or(|before| period.start <= before);
             match entry.unusable.or((!is_current).then_some("was not valid when the files were signed")) {
@@ -53,15 +67,15 @@ impl AllowedSigners {
     }
 
     /// How many different people the file allows to sign.
-    pub fn people(&self) -> usize {
-        let usable = self.0.iter().filter(|entry| entry.unusable.is_none());
+    pub(super) fn people(&self) -> usize {
+        let usable = self.entries.iter().filter(|entry| entry.unusable.is_none());
         usable.map(|entry| self.name_of(entry)).collect::<std::collections::BTreeSet<_>>().len()
     }
 
     /// Lines that share a name or a key belong to one person, who is called by the first name on the first of them.
     fn name_of<'a>(&'a self, entry: &'a Entry) -> &'a str {
         let mut own = vec![entry];
-        let mut others: Vec<_> = self.0.iter().filter(|other| other.unusable.is_none()).collect();
+        let mut others: Vec<_> = self.entries.iter().filter(|other| other.unusable.is_none()).collect();
         while let Some(index) = others.iter().position(|other| own.iter().any(|one| one.is_same_person(other))) {
             own.push(others.swap_remove(index));
         }
@@ -146,7 +160,7 @@ mod tests {
     }
 
     /// `#1` stands for the first key.
-    fn signers(text: &str) -> Result<AllowedSigners, String> {
+    fn signers(text: &str) -> AllowedSigners {
         let written = |number| PublicKey::from(key(number)).to_openssh().unwrap();
         AllowedSigners::parse(
             &(1..=4).fold(text.to_owned(), |text, one| text.replace(&format!("#{one}"), &written(one))),
@@ -154,7 +168,7 @@ mod tests {
     }
 
     fn person(text: &str, number: u8) -> Result<String, String> {
-        signers(text)?
+        signers(text)
             .person(&key(number), &(datetime!(2027-01-04 12:00 UTC)..datetime!(2027-02-01 12:00 UTC)))
             .map(str::to_owned)
     }
@@ -163,7 +177,7 @@ mod tests {
     fn lines_that_share_a_name_or_a_key_are_one_person() {
         let text = "# finance\n\nada #1 laptop\r\n\"a.byron,Ada\"\t#2\nlovelace #2\nlovelace #3\nbob #4";
         assert_eq!([1, 2, 3, 4].map(|key| person(text, key).unwrap()), ["ada", "ada", "ada", "bob"]);
-        assert_eq!(signers(text).unwrap().people(), 2);
+        assert_eq!(signers(text).people(), 2);
     }
 
     #[test]
@@ -185,12 +199,24 @@ mod tests {
             ("*@example.com #1", "pattern"),
             ("\"Ada Byron\" #1", "space"),
             ("ada cert-authority #1", "authority"),
-            ("ada valid-before=\"2027-01-05\" #1", "line 1 has a `valid-before`"),
-            ("ada no-touch #1", "unknown option"),
-            ("bob #2\n#1 ada@laptop", "line 2 must have a name"),
         ] {
             let refused = person(line, 1).unwrap_err();
             assert!(refused.contains(why), "{line}: {refused}");
+        }
+    }
+
+    #[test]
+    fn a_damaged_line_allows_nobody_and_leaves_the_others_valid() {
+        for (line, why) in [
+            ("ada valid-before=\"2027-01-05\" #1", "line 2 has a `valid-before`"),
+            ("ada no-touch #1", "unknown option"),
+            ("#1 ada@laptop", "line 2 must have a name"),
+            ("ada ssh-ed25519 AAAAC3Nz", "line 2 must have a name"),
+            ("<<<<<<< HEAD", "line 2 must have a name"),
+        ] {
+            let text = format!("bob #2\n{line}\neve #3");
+            assert!(matches!(&signers(&text).damaged[..], [only] if only.contains(why)), "{line}");
+            assert_eq!([1, 2, 3].map(|key| person(&text, key).ok()), [None, Some("bob".into()), Some("eve".into())]);
         }
     }
 }

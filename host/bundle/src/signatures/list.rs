@@ -8,6 +8,7 @@ use time::format_description::well_known::Rfc3339;
 use time::{Duration, OffsetDateTime};
 use waybill_rules::job::facts::Sha256;
 
+use super::SignedCopy;
 use crate::files::{self, ReadError, Reads};
 use crate::shared_components::PINS;
 
@@ -28,12 +29,20 @@ pub struct FileList {
 
 impl FileList {
     /// The list of these files. It is the `earlier` list if no file has changed, so that its signatures stay valid.
-    pub fn of(files: BTreeMap<String, Sha256>, earlier: Option<Self>, now: OffsetDateTime) -> Self {
+    /// A new list is dated after that one, and after the `newest` copy that hosts have accepted.
+    pub fn of(
+        files: BTreeMap<String, Sha256>,
+        earlier: Option<Self>,
+        newest: Option<&SignedCopy>,
+        now: OffsetDateTime,
+    ) -> Self {
         let now = now.truncate_to_second();
         match earlier.filter(|earlier| !earlier.is_from_the_future(now)) {
             Some(earlier) if earlier.files == files => earlier,
-            Some(earlier) => Self { created: now.max(earlier.created + Duration::SECOND), files },
-            None => Self { created: now, files },
+            earlier => {
+                let others = earlier.map(|earlier| earlier.created).into_iter().chain(newest.map(|copy| copy.at));
+                Self { created: others.fold(now, |date, other| date.max(other + Duration::SECOND)), files }
+            }
         }
     }
 
@@ -102,10 +111,12 @@ mod tests {
 
     #[test]
     fn a_changed_list_is_newer_than_the_one_before_it_whatever_the_clock_says() {
-        let first = FileList::of(with("a"), None, NOON + Duration::milliseconds(5));
+        let first = FileList::of(with("a"), None, None, NOON + Duration::milliseconds(5));
         assert_eq!(FileList::parse(&first.text()), Some(first.clone()));
-        assert_eq!(FileList::of(with("a"), Some(first.clone()), NOON + Duration::HOUR), first);
-        let created = |now| FileList::of(with("b"), Some(first.clone()), now).created;
+        assert_eq!(FileList::of(with("a"), Some(first.clone()), None, NOON + Duration::HOUR), first);
+        let created = |now| FileList::of(with("b"), Some(first.clone()), None, now).created;
+        let after_first = FileList::of(with("b"), None, Some(&SignedCopy::of(&first)), NOON - Duration::MINUTE);
+        assert_eq!(after_first.created, NOON + Duration::SECOND);
         assert_eq!(created(NOON - Duration::MINUTE), NOON + Duration::SECOND);
         assert_eq!(created(NOON + Duration::HOUR), NOON + Duration::HOUR);
         assert_eq!(created(NOON - Duration::WEEK), NOON - Duration::WEEK, "no host has accepted a list of the future");

@@ -5,18 +5,21 @@
 
 mod allowed_signers;
 mod list;
+mod signed;
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::{Component, Path, PathBuf};
 
+use ssh_key::public::KeyData;
 use ssh_key::{HashAlg, PublicKey, SshSig};
 use time::OffsetDateTime;
 use waybill_rules::text;
 
-use self::allowed_signers::AllowedSigners;
+pub use self::allowed_signers::AllowedSigners;
 pub use self::list::{FILE as LIST_FILE, FileList, as_text, covered, digest_of};
+pub use self::signed::{Signed, SignedCopy};
 use crate::DestinationVersion;
 use crate::error::BundleFault;
 use crate::files::{self, ReadError, Reads};
@@ -36,41 +39,45 @@ pub struct SignaturePolicy {
     pub required: u8,
 }
 
-/// What the verification of a bundle has found.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Signed {
-    /// Their names, as the allowed signers have them.
-    pub signers: Vec<String>,
-    /// When the list of its files was created.
-    pub at: OffsetDateTime,
-    /// The digest of that list.
-    pub list: String,
-}
-
 impl SignaturePolicy {
-    /// Says why no bundle could meet this policy, or why the policy would protect nothing.
+    /// Says why a host cannot start with this policy: it would protect nothing, or its file cannot be read.
     pub fn fault(&self, partners: &Path) -> Option<String> {
-        let file = self.allowed_signers.display();
         if is_within(&self.allowed_signers, partners) {
             return Some(format!(
-                "{file} is in the partners directory, so whoever can edit a bundle could add a signer; move it out"
+                "{} is in the partners directory, so whoever can edit a bundle could add a signer; move it out",
+                self.allowed_signers.display()
             ));
         }
-        match self.read_signers().map(|signers| signers.people()) {
-            Err(why) => Some(why),
-            Ok(people) if people < self.required.into() => Some(format!(
-                "{} people must sign, but {file} allows only {people}; lines that share a name or a key are one person",
-                self.required
-            )),
-            Ok(_) => None,
-        }
+        self.read_signers().err()
     }
 
-    fn read_signers(&self) -> Result<AllowedSigners, String> {
+    /// Fails if the file cannot be read, or is empty. It blocks.
+    pub fn read_signers(&self) -> Result<AllowedSigners, String> {
         let file = self.allowed_signers.display();
-        let text = std::fs::File::open(&self.allowed_signers).and_then(text::bounded).and_then(text::from_file);
-        let text = text.map_err(|error| format!("the allowed signers in {file} cannot be read ({error})"))?;
-        AllowedSigners::parse(&text).map_err(|what| format!("{file} {what}"))
+        let bytes = std::fs::File::open(&self.allowed_signers).and_then(text::bounded);
+        let bytes = bytes.map_err(|error| format!("the allowed signers in {file} cannot be read ({error})"))?;
+        // OpenSSH does not mind the encoding of a comment.
+        let text = text::decode(bytes.clone()).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
+        let allowed = AllowedSigners::parse(&text);
+        if allowed == AllowedSigners::default() { Err(format!("{file} lists no signers")) } else { Ok(allowed) }
+    }
+
+    /// Describes the first line of the file that cannot be read.
+    pub fn damage_of(&self, allowed: &AllowedSigners) -> Option<String> {
+        let (first, others) = allowed.damaged.split_first()?;
+        let others = if others.is_empty() { String::new() } else { format!(" (and {} more)", others.len()) };
+        Some(format!("{} has a line that is ignored{others}: {first}", self.allowed_signers.display()))
+    }
+
+    /// Says that no bundle can get enough signatures, if that is so.
+    pub fn shortage_of(&self, allowed: &AllowedSigners) -> Option<String> {
+        let (people, file) = (allowed.people(), self.allowed_signers.display());
+        (people < self.required.into()).then(|| {
+            format!(
+                "{} people must sign, but {file} allows only {people}; lines that share a name or a key are one person",
+                self.required
+            )
+        })
     }
 
     /// Verifies that enough people have signed exactly the bytes in `reads`, from which these destinations were loaded.
@@ -82,15 +89,14 @@ impl SignaturePolicy {
         now: OffsetDateTime,
     ) -> Result<Signed, BundleFault> {
         let signed = check_trust_files(bundle, destinations).and_then(|()| {
-            let (list, signers) = self.signed_list(bundle, now)?;
-            compare(bundle, &list, reads)?;
-            Ok(Signed { signers, at: list.created, list: digest_of(list.text().as_bytes()).to_string() })
+            let (list, signed) = self.signed_list(bundle, now)?;
+            compare(bundle, &list, reads).map(|()| signed)
         });
         signed.map_err(|what| BundleFault::OnRecord { what })
     }
 
     /// Returns the bundle's list and its signers, if there are enough of them.
-    fn signed_list(&self, bundle: &Path, now: OffsetDateTime) -> Result<(FileList, Vec<String>), String> {
+    fn signed_list(&self, bundle: &Path, now: OffsetDateTime) -> Result<(FileList, Signed), String> {
         let (allowed, required) = (self.read_signers()?, usize::from(self.required));
         let text = FileList::read_text(bundle).map_err(|error| match error {
             ReadError::Io(error) if error.kind() == ErrorKind::NotFound => {
@@ -108,19 +114,25 @@ impl SignaturePolicy {
                 "{LIST_FILE} is dated {at}; correct the signer's clock, delete that file, and have the bundle signed again"
             ));
         }
-        let (mut signers, mut ignored) = (BTreeSet::new(), String::new());
+        let (mut signers, mut keys, mut ignored) = (BTreeSet::new(), Vec::new(), String::new());
         let names = signature_files(bundle).map_err(|error| format!("its directory cannot be read ({error})"))?;
         for name in names.iter().take(MOST_SIGNATURE_FILES) {
             match signer_of(&bundle.join(name), &text, &allowed, list.created..now) {
-                Ok(person) if signers.insert(person) => {}
-                Ok(person) => ignored += &format!("; {name} is a second signature of {person}"),
+                Ok((person, key)) => {
+                    keys.push(key);
+                    if !signers.insert(person) {
+                        ignored += &format!("; {name} is a second signature of {person}");
+                    }
+                }
                 Err(why) => ignored += &format!("; {name} {why}"),
             }
         }
         let signers: Vec<_> = signers.into_iter().take(MOST_SIGNERS.into()).map(str::to_owned).collect();
         if signers.len() >= required {
-            return Ok((list, signers));
+            let copy = SignedCopy::of(&list);
+            return Ok((list, Signed { signers, copy, keys, verified_at: now }));
         }
+        ignored.extend(self.damage_of(&allowed).map(|damage| format!("; {damage}")));
         let by = if signers.is_empty() { String::new() } else { format!(", by {}", signers.join(", ")) };
         let count = signers.len();
         Err(format!(
@@ -129,13 +141,13 @@ impl SignaturePolicy {
     }
 }
 
-/// The person whose valid signature of the list is in this file, or else why it does not count.
+/// The person and the key whose valid signature of the list is in this file, or else why it does not count.
 fn signer_of<'a>(
     file: &Path,
     list: &str,
     allowed: &'a AllowedSigners,
     period: Range<OffsetDateTime>,
-) -> Result<&'a str, String> {
+) -> Result<(&'a str, KeyData), String> {
     let bytes = files::read(file, files::DOCUMENT_BYTES).map_err(|error| format!("cannot be read ({error})"))?;
     let signature = parse_signature(&bytes).ok_or("is not an SSH signature")?;
     let key = PublicKey::from(signature.public_key().clone());
@@ -143,7 +155,7 @@ fn signer_of<'a>(
     let person =
         person.map_err(|why| format!("was made with the key {}, which {why}", key.fingerprint(HashAlg::Sha256)))?;
     match key.verify(NAMESPACE, list.as_bytes(), &signature) {
-        Ok(()) => Ok(person),
+        Ok(()) => Ok((person, key.key_data().clone())),
         Err(_) => Err(format!(
             "has the key of {person}, but is not a valid signature of this {LIST_FILE}, so it may be left from an earlier version"
         )),
@@ -194,6 +206,23 @@ pub fn check_trust_files<'a>(
              the partners directory, and give its full path"
         )),
     }
+}
+
+/// Warns of each `url_file` that the editors of bundles can replace. Released versions wrote such files, so they still load.
+pub fn unsigned_url_files<'a>(
+    bundle: &Path,
+    destinations: impl IntoIterator<Item = &'a DestinationVersion>,
+) -> Vec<String> {
+    let files: BTreeSet<_> = destinations.into_iter().flat_map(|one| &one.url_files).collect();
+    let within = files.into_iter().filter(|file| is_within(&bundle.join(file), &bundle.join("..")));
+    let warning = |file: &PathBuf| {
+        format!(
+            "`url_file` names {}, which is not signed, so whoever can edit the bundle can have another database's rows \
+             sent; move it out of the partners directory, and give its full path",
+            file.display()
+        )
+    };
+    within.map(warning).collect()
 }
 
 /// True if the path leads through the directory as it is written, or ends there once its links are followed.

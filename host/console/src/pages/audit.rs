@@ -23,9 +23,10 @@ const ALL_REQUESTS: &str = "all";
 const OFFERED_MONTHS: usize = 36;
 
 /// The actions that hosts record, and that are no requests of the API.
-const OTHER_ACTIONS: [&str; 6] = [
+const OTHER_ACTIONS: [&str; 7] = [
     "access.sign_in",
     "access.sign_out",
+    "bundle.refuse",
     "destination.register",
     "destination.change",
     "destination.serve_other_version",

@@ -81,7 +81,7 @@ fn file(profile: &DestinationProfile, setup: Option<&DestinationSetup>, visit: &
             @if let Some(zone) = &profile.time_zone { dt { "Time zone" } dd { (zone) } }
             @for key in setup.iter().flat_map(|setup| &setup.keys).filter(|key| protects_file(key)) { (key_row(visit, key)) }
             @if setup.is_none() { dt { "Protection" } dd { (profile.protection_in_words()) } }
-            @if !profile.signed_by.is_empty() { dt { "Settings signed by" } dd { (profile.signed_by.join(", ")) } }
+            @if let Some(at) = profile.signed_at { dt { "Settings signed by" } dd { (profile.signed_by.join(", ")) ", dated " (at) } }
             @for (label, words) in profile.keeping.in_words() { dt { (label) } dd { (words) } }
             @if setup.is_some() && queries.is_none() && profile.builds_files() { dt { "Query" } dd.faint { "Needs the role operator." } }
         }

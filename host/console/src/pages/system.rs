@@ -9,6 +9,7 @@ use waybill_api::requests::installation::{Diagnose, ListHosts};
 use waybill_api::requests::notifications::ListChannels;
 use waybill_api::requests::outbox::{ListDeadLetters, ReplayDeadLetters};
 use waybill_rules::access::AccessRole;
+use waybill_store::hosts::{Host, HostReport};
 use waybill_store::tokens::TokenKind;
 
 use super::health;
@@ -38,8 +39,22 @@ pub(super) async fn hosts(visit: &Visit<'_>) -> Result<Page> {
         (health::findings(visit, &checks))
         (health::channels(visit, &channels))
         div.card { (table.markup("No host has reported.")) } (pager(visit, None))
+        @for host in hosts.iter().filter(|host| host.running) { (bundles_of(visit, host)) }
     };
     Ok(tab(visit, "Hosts", &body).with(table))
+}
+
+/// What a host refuses, and who has signed what it serves.
+fn bundles_of(visit: &Visit<'_>, host: &Host) -> Markup {
+    let HostReport { refused_bundles, signers, .. } = &host.report.0;
+    let rows = signers.iter().map(|signer| signer.cells().map(|cell| Cell::text(&cell)));
+    let table = Table::new(["Signer", "Key", "Has signed", "Removing it stops"], rows);
+    html! {
+        @if !(refused_bundles.is_empty() && signers.is_empty()) { (card(&format!("Bundles on {}", host.id), &html! {
+            @for why in refused_bundles { p.note.bad { (prose(visit, why)) } }
+            @if !signers.is_empty() { (table.markup("")) }
+        })) }
+    }
 }
 
 pub(super) async fn dead_letters(visit: &Visit<'_>) -> Result<Page> {

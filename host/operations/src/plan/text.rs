@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::lines::changed_lines;
+use super::lines::hunks;
 use super::next_file::NextFile;
 use super::report::{Action, DestinationPlan, Difference, Level, Plan};
 use crate::words::counted;
@@ -81,7 +81,9 @@ impl Difference {
             return vec![format!("{key}: {before} → {after}")];
         }
         let [before, after] = values.map(|value| value.unwrap_or_default().lines().collect::<Vec<_>>());
-        let lines = changed_lines(&before, &after).into_iter().map(|line| format!("  {line}"));
-        [format!("{key}:")].into_iter().chain(lines).collect()
+        let hunks = hunks(&before, &after).into_iter();
+        let hunks: Vec<Vec<_>> =
+            hunks.map(|hunk| hunk.iter().map(|line| format!("  {}", line.marked())).collect()).collect();
+        [vec![format!("{key}:")], hunks.join(&"    …".to_owned())].concat()
     }
 }

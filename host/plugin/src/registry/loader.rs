@@ -232,11 +232,21 @@ fn load_bundle(
     let name = directory.file_name().and_then(|name| name.to_str()).ok_or(BundleFault::DirectoryName)?;
     let read = || BundleFiles::read(directory, shared.most.as_ref(), database.as_deref(), with_destinations);
     // No component is compiled or run before this point, so a component without the required signatures never runs.
-    let BundleFiles { text, manifest, destinations_text, builder, destination, readers, others, list } =
-        match signatures {
-            Some(policy) => BundleFiles::verified(directory, policy, read)?,
-            None => read()?,
-        };
+    let BundleFiles {
+        text,
+        manifest,
+        destinations_text,
+        builder,
+        destination,
+        readers,
+        others,
+        list,
+        signed,
+        unsigned_url_files,
+    } = match signatures {
+        Some(policy) => BundleFiles::verified(directory, policy, read)?,
+        None => read()?,
+    };
     let DestinationList { entries, refused } = list;
     let warnings = [&builder, &destination].into_iter().flatten().chain(&readers).chain(&others);
     let warnings = warnings.filter_map(|read| frozen_javascript::warning(&read.file, &read.bytes));
@@ -294,6 +304,8 @@ fn load_bundle(
             trial: shared.trial.clone(),
             declarations: Declarations::default(),
             warnings,
+            signed,
+            unsigned_url_files,
             builder,
             destination,
             signer,

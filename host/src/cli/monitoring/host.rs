@@ -1,6 +1,7 @@
 //! `waybill host`.
 
 use waybill_api::requests::installation;
+use waybill_store::hosts::{HostReport, Signer};
 
 use crate::cli::arguments::Tenant;
 use crate::cli::backend::Backend;
@@ -8,7 +9,7 @@ use crate::cli::output::{Ended, Output, table};
 
 #[derive(Debug, clap::Subcommand)]
 pub(in crate::cli) enum HostCommand {
-    /// List the hosts seen in the last week, with their roles and last heartbeat.
+    /// List the hosts seen in the last week, with their roles, the bundles that they refuse, and who has signed the others.
     #[command(after_help = "Example:\n  waybill host list")]
     List,
 }
@@ -24,7 +25,18 @@ impl HostCommand {
             };
             [host.id.clone(), state, host.roles.join(", "), host.serves.len().to_string(), host.version.clone()]
         });
-        output.answer(&hosts, || table(["host", "state", "roles", "serves", "version"], rows).to_string())?;
+        let mut blocks = vec![table(["host", "state", "roles", "serves", "version"], rows).to_string()];
+        for host in hosts.iter().filter(|host| host.running) {
+            let HostReport { refused_bundles, signers, .. } = &host.report.0;
+            if !refused_bundles.is_empty() {
+                blocks.push(format!("{} reports:\n  {}", host.id, refused_bundles.join("\n  ")));
+            }
+            if !signers.is_empty() {
+                let table = table(Signer::COLUMNS, signers.iter().map(Signer::cells));
+                blocks.push(format!("The signers of the bundles that {} serves:\n{table}", host.id));
+            }
+        }
+        output.answer(&hosts, || blocks.join("\n\n"))?;
         Ok(Ended::Done)
     }
 }

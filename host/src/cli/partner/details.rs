@@ -103,8 +103,8 @@ fn in_words(
         fact("File name", &profile.final_name);
         fact("Protection", &profile.protection_in_words());
     }
-    if !profile.signed_by.is_empty() {
-        fact("Signed by", &profile.signed_by.join(", "));
+    if let Some(at) = profile.signed_at {
+        fact("Signed by", &format!("{}, dated {at}", profile.signed_by.join(", ")));
     }
     for (name, keyed) in &profile.keyed_queries {
         fact(

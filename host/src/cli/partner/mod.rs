@@ -3,6 +3,7 @@
 //! Each command has a file. Bundles are read from disk as the host reads them; the status of destinations comes from the database.
 
 mod add;
+mod baseline;
 mod check;
 pub(super) mod details;
 mod list;
@@ -121,7 +122,7 @@ impl PartnerCommand {
             Self::Balance(command) => Box::pin(command.run(backend, output)).await,
             Self::Serial(command) => Box::pin(command.run(backend, output)).await,
             Self::Show(command) => Box::pin(command.run(backend, output)).await,
-            Self::Sign(command) => command.run(&backend.config, output),
+            Self::Sign(command) => Box::pin(command.run(backend, output)).await,
             Self::Statement(command) => command.run(backend, output).await,
             Self::Check(command) => command.run(backend, output).await,
             Self::Retire(command) => command.run(backend, output).await,

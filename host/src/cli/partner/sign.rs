@@ -7,11 +7,13 @@ use std::process::{Command, Stdio};
 use anyhow::Context as _;
 use serde_json::json;
 use waybill_bundle::MANIFEST_FILE;
-use waybill_bundle::signatures::{self, FileList, LIST_FILE, NAMESPACE};
+use waybill_bundle::signatures::{self, FileList, LIST_FILE, NAMESPACE, SignedCopy};
 use waybill_operations::partners::{BundleCopy, Change};
 use waybill_service::config::Config;
 
+use super::baseline::{Baseline, Newest};
 use crate::cli::arguments::UsageError;
+use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
@@ -23,7 +25,7 @@ pub(in crate::cli) struct Sign {
     #[arg(long, value_name = "FILE", required_unless_present = "dry_run")]
     key: Option<PathBuf>,
     /// A copy of the active bundle, to compare with [default: the signed bundle of the same name in the partners
-    /// directory].
+    /// directory, unless the database knows of another one].
     #[arg(long, value_name = "DIR")]
     in_force: Option<PathBuf>,
     /// Only show what has changed.
@@ -35,7 +37,8 @@ pub(in crate::cli) struct Sign {
 }
 
 impl Sign {
-    pub fn run(self, config: &Config, output: Output) -> anyhow::Result<Ended> {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+        let config = &backend.config;
         let directory = bundle_directory(&self.bundle, config)?;
         let bundle = BundleCopy::read(&directory)?;
         if let faults @ [_, ..] = bundle.faults() {
@@ -43,11 +46,14 @@ impl Sign {
             output.outcome("Refused", &sentence, json!({ "faults": faults }))?;
             return Ok(Ended::Refused);
         }
-        let (active, heading) = self.active_copy(&directory, config)?;
-        let changes = bundle.changes(active.as_ref());
-        output.say(&changes_in_words(&heading, &changes))?;
+        let newest = Newest::read(backend, bundle.partner().unwrap_or_default()).await;
+        let Baseline { copy, sentence: comparison } =
+            Baseline::choose(&directory, self.in_force.as_deref(), &newest, config)?;
+        let (changes, warnings) = (bundle.changes(copy.as_ref()), bundle.warnings());
+        output.say(&changes_in_words(&comparison, &changes, &warnings))?;
+        let shown = json!({ "comparison": comparison, "changes": changes, "warnings": warnings });
         let Some(key) = self.key.as_deref().filter(|_| !self.dry_run) else {
-            output.outcome("DryRun", "nothing was signed.", json!({ "changes": changes }))?;
+            output.outcome("DryRun", "nothing was signed.", shown)?;
             return Ok(Ended::Done);
         };
         if !self.yes && !confirms(output)? {
@@ -56,44 +62,21 @@ impl Sign {
         }
         let earlier = FileList::read_text(&directory).ok();
         let now = waybill_telemetry::wall_clock();
-        let list = FileList::of(bundle.digests(), earlier.as_deref().and_then(FileList::parse), now).text();
+        let list =
+            FileList::of(bundle.digests(), earlier.as_deref().and_then(FileList::parse), newest.copy(), now).text();
         let signature = sign_with_ssh_keygen(&list, key)?;
         let name = signatures::file_name_for(&signature).context("the output of ssh-keygen is not a signature")?;
         if earlier.as_ref() != Some(&list) {
             replace_list(&directory, &list)?;
         }
         save(&directory, &name, &signature)?;
-        let (is_accepted, remark) = standing(&directory, config)?;
+        let (is_accepted, remark) = standing(&directory, newest.copy(), config)?;
         let sentence = format!("the signature is in {name}. Deploy it and {LIST_FILE} with the bundle.{remark}");
-        output.outcome("Signed", &sentence, json!({ "file": name, "changes": changes, "accepted": is_accepted }))?;
+        let document = json!({
+            "file": name, "comparison": comparison, "changes": changes, "warnings": warnings, "accepted": is_accepted,
+        });
+        output.outcome("Signed", &sentence, document)?;
         Ok(Ended::Done)
-    }
-
-    /// The copy to compare the bundle with, and the heading that says so.
-    fn active_copy(&self, directory: &Path, config: &Config) -> anyhow::Result<(Option<BundleCopy>, String)> {
-        let own = directory.canonicalize()?;
-        let is_other =
-            |copy: &Path| copy.join(MANIFEST_FILE).exists() && copy.canonicalize().is_ok_and(|copy| copy != own);
-        let compared = |copy, place: &Path| Ok((Some(copy), format!("Compared with {}", place.display())));
-        if let Some(place) = &self.in_force {
-            if !is_other(place) {
-                let text = format!("--in-force must name another directory, with a copy of the active {MANIFEST_FILE}");
-                return Err(UsageError(text).into());
-            }
-            return compared(BundleCopy::read(place)?, place);
-        }
-        // An unsigned edit of the deployed copy would hide the same edit of this one.
-        let deployed = config.directories.partners.join(own.file_name().unwrap_or_default());
-        if let Some(policy) = config.signature_policy().filter(|_| is_other(&deployed)) {
-            let copy = BundleCopy::read(&deployed)?;
-            if copy.verify(&policy, waybill_telemetry::wall_clock()).is_ok() {
-                return compared(copy, &deployed);
-            }
-        }
-        Ok((
-            None,
-            "This is the whole bundle. To see only what has changed, name the active one with --in-force".to_owned(),
-        ))
     }
 }
 
@@ -104,12 +87,12 @@ fn bundle_directory(typed: &Path, config: &Config) -> Result<PathBuf, UsageError
     })
 }
 
-fn changes_in_words(heading: &str, changes: &[Change]) -> String {
-    if changes.is_empty() {
-        return format!("{heading}, nothing has changed.\n");
-    }
-    let blocks = changes.iter().map(|one| format!("\n{}\n  {}\n", one.file, one.lines.join("\n  ")));
-    blocks.fold(format!("{heading}:\n"), |text, block| text + &block)
+fn changes_in_words(comparison: &str, changes: &[Change], warnings: &[String]) -> String {
+    let mut blocks = vec![comparison.to_owned()];
+    blocks.extend(changes.iter().map(|one| format!("{}\n  {}", one.file, one.diff.join("\n  "))));
+    blocks.extend(changes.is_empty().then(|| "The two have the same files.".to_owned()));
+    blocks.extend(warnings.iter().map(|warning| format!("Warning: {warning}.")));
+    blocks.join("\n\n") + "\n"
 }
 
 fn confirms(output: Output) -> anyhow::Result<bool> {
@@ -156,7 +139,10 @@ fn save(directory: &Path, name: &str, content: &[u8]) -> anyhow::Result<()> {
 }
 
 /// Whether the signatures meet the configured policy, if there is one, and a sentence about that.
-fn standing(directory: &Path, config: &Config) -> anyhow::Result<(Option<bool>, String)> {
+fn standing(directory: &Path, newest: Option<&SignedCopy>, config: &Config) -> anyhow::Result<(Option<bool>, String)> {
+    if let Some(why) = newest.and_then(|newest| SignedCopy::claimed_by(directory)?.outdated_by(newest)) {
+        return Ok((Some(false), format!("\nHosts do not accept the bundle: {why}.")));
+    }
     let Some(policy) = config.signature_policy() else { return Ok((None, String::new())) };
     Ok(match BundleCopy::read(directory)?.verify(&policy, waybill_telemetry::wall_clock()) {
         Ok(signed) => (Some(true), format!("\nThe bundle has enough signatures: {}.", signed.signers.join(", "))),

@@ -86,6 +86,7 @@ pub struct RegisteredTerms {
     pub required_parameters: Option<Vec<String>>,
     /// Who has signed the active version.
     pub signed_by: Vec<String>,
+    pub signed_at: Option<crate::Timestamp>,
     /// The manifest's option `name`, if that is known to make the files' names.
     pub name_setting: Option<String>,
 }
@@ -100,6 +101,7 @@ pub async fn registered_terms(
         r#"-- store::registered_terms
          SELECT destination.revision, endpoint, manifest, contract, rules, digests ->> 'checked' AS checked,
                 coalesce(parameters, '{}') AS "parameters!", required_parameters, coalesce(signed_by, '{}') AS "signed_by!",
+                CASE WHEN signed_by IS NOT NULL THEN signed_at END AS "signed_at: _",
                 CASE WHEN manifest @> '{"destination": {"file": "builtin:sftp"}}' AND NOT description ? 'settings.name'
                      THEN manifest #>> '{options,name}' END AS name_setting
          FROM destinations AS destination LEFT JOIN destination_versions ON destination_id = id AND in_force_since IS NOT NULL

@@ -21,6 +21,7 @@ pub mod query_checks;
 pub mod resume_destination;
 pub mod retirements;
 pub mod session_slots;
+pub mod signed_bundles;
 pub mod switch_destination;
 pub mod take_probe;
 pub mod upsert_destination;

@@ -1,6 +1,7 @@
 //! Writes a destination's row, which combines ("joins") its bundle's `partner.toml` and `destinations.toml`.
 //!
-//! Every host that serves a destination does this when it loads the bundle. The higher revision of the manifest wins.
+//! Every host that serves a destination does this when it loads the bundle. The higher revision of the manifest wins,
+//! except that a signed bundle which becomes active also replaces a higher one.
 //! If the revisions are equal, the operator's settings (address, queries, rules) are replaced if the module `versions`
 //! lets the new version become active. The partner's part (manifest, components, contract) must then be unchanged, or
 //! one revision would have two meanings. If either manifest has no revision, `versions` alone decides. The write never
@@ -120,7 +121,7 @@ pub async fn upsert_destinations(
             None => true,
         };
         let joining = if takes_effect {
-            upsert_destination(&mut connection, one, presented.and_then(|presented| presented.tenant_name)).await?
+            upsert_destination(&mut connection, one, presented).await?
         } else {
             compare_with_row(&mut connection, one).await?
         };
@@ -192,7 +193,7 @@ async fn taken_name(
 async fn upsert_destination(
     connection: &mut Connection,
     joined: &JoinedDestination,
-    tenant_name: Option<&String>,
+    presented: Option<&PresentedVersion<'_>>,
 ) -> Result<JoinOutcome, StoreError> {
     let written = sqlx::query!(
         "-- store::upsert_destination
@@ -214,6 +215,7 @@ async fn upsert_destination(
            AND destination.partner = excluded.partner
            AND (destination.revision < excluded.revision
                 OR excluded.revision = 0
+                OR (destination.revision > excluded.revision AND $13)
                 OR (destination.revision = excluded.revision
                     AND destination.digests - $11::text[] - 'manifest' = excluded.digests - $11::text[] - 'manifest'
                     AND (destination.digests -> 'manifest' IS NOT DISTINCT FROM excluded.digests -> 'manifest'
@@ -230,7 +232,8 @@ async fn upsert_destination(
         joined.digests,
         joined.endpoint.to_lowercase(),
         &MAY_DIFFER.map(str::to_owned)[..],
-        tenant_name
+        presented.and_then(|presented| presented.tenant_name),
+        presented.is_some_and(|presented| presented.version.signed_at.is_some())
     )
     .execute(&mut *connection)
     .await

@@ -62,7 +62,6 @@ pub struct ServedVersion<'a> {
     pub description: &'a BTreeMap<String, String>,
     pub signed_by: Option<&'a [String]>,
     pub signed_at: Option<Timestamp>,
-    pub signed_list: Option<&'a str>,
     pub schedules: &'a [Schedule],
     pub receiver: String,
     #[serde(skip)]
@@ -87,13 +86,14 @@ pub(super) async fn may_take_effect(
 ) -> sqlx::Result<bool> {
     sqlx::query_scalar!(
         r#"-- store::may_take_effect
-           SELECT may_take_effect($1, $2, $3, $4, $5, $6) AS "may!""#,
+           SELECT may_take_effect($1, $2, $3, $4, $5, $6, $7) AS "may!""#,
         host.id,
         host.directory,
         version.occasion.as_str(),
         version.destination_id,
         version.revision,
-        version.digest
+        version.digest,
+        version.signed_at.map(|at| at.0)
     )
     .fetch_one(connection)
     .await
@@ -155,28 +155,6 @@ pub async fn withdraw(pool: &Pool, host: &ServingHost, destinations: &[Uuid]) ->
     run!(pool, "withdraw_served_versions", query.execute).map(drop)
 }
 
-/// The newest signed bundle of a partner that has been active.
-#[derive(Debug)]
-pub struct LastSigned {
-    pub partner: String,
-    pub at: Timestamp,
-    /// The digest of its list of files.
-    pub list: String,
-}
-
-pub async fn last_signed(pool: &Pool, partners: &[String]) -> Result<Vec<LastSigned>, StoreError> {
-    let query = sqlx::query_as!(
-        LastSigned,
-        r#"-- store::last_signed
-           SELECT DISTINCT ON (partner) partner, signed_at AS "at!: _", signed_list AS "list!"
-           FROM destinations JOIN destination_versions ON destination_id = id
-           WHERE partner = ANY ($1) AND signed_at IS NOT NULL
-           ORDER BY partner, signed_at DESC"#,
-        partners
-    );
-    run!(pool, "last_signed", query.fetch_all)
-}
-
 /// A destination whose version on this host is not the active one, or not the one recorded for this host.
 #[derive(Debug)]
 pub struct Mismatch {
@@ -199,25 +177,32 @@ pub async fn compare(
     let destinations: Vec<Uuid> = versions.iter().map(|version| version.destination_id).collect();
     let revisions: Vec<i32> = versions.iter().map(|version| version.revision).collect();
     let digests: Vec<String> = versions.iter().map(|version| version.digest.to_owned()).collect();
+    let dates: Vec<_> = versions.iter().map(|version| version.signed_at.map(|at| at.0)).collect();
     let query = sqlx::query_as!(
         Mismatch,
         r#"-- store::compare_versions
            SELECT own.id AS "destination!",
                   served.digest IS NOT DISTINCT FROM own.digest AS "is_recorded!",
-                  in_force.digest IS NOT DISTINCT FROM own.digest AS "is_in_force!",
-                  may_take_effect($1, $2, $3, own.id, own.revision, own.digest) AS "may_take_effect!",
+                  is_in_force AS "is_in_force!",
+                  may_take_effect($1, $2, $3, own.id, own.revision, own.digest, own.signed_at) AS "may_take_effect!",
                   (SELECT describe_changes(in_force.description, description) FROM destination_versions
                    WHERE destination_id = own.id AND digest = own.digest) AS difference
-           FROM unnest($4::uuid[], $5::integer[], $6::text[]) AS own (id, revision, digest)
+           FROM unnest($4::uuid[], $5::integer[], $6::text[], $7::timestamptz[]) AS own (id, revision, digest, signed_at)
            LEFT JOIN served_versions AS served ON served.destination_id = own.id AND served.host_id = $1
            LEFT JOIN destination_versions AS in_force ON in_force.destination_id = own.id AND in_force.in_force_since IS NOT NULL
-           WHERE served.digest IS DISTINCT FROM own.digest OR in_force.digest IS DISTINCT FROM own.digest"#,
+           -- After a restore, the active version can be this one, with the signatures of an earlier copy.
+           CROSS JOIN LATERAL (
+               SELECT in_force.digest IS NOT DISTINCT FROM own.digest
+                      AND (own.signed_at > coalesce(in_force.signed_at, '-infinity')) IS NOT TRUE
+           ) AS compared (is_in_force)
+           WHERE served.digest IS DISTINCT FROM own.digest OR NOT is_in_force"#,
         host.id,
         host.directory,
         occasion.as_str(),
         &destinations,
         &revisions,
-        &digests
+        &digests,
+        &dates as _
     );
     run!(pool, "compare_versions", query.fetch_all)
 }

@@ -20,5 +20,6 @@ mod resuming;
 mod retirement;
 mod server_table;
 mod signed_bundles;
+mod signed_copies;
 mod signed_requests;
 mod stores;

@@ -235,7 +235,13 @@ async fn each_format_gets_a_golden_file_and_a_password_stays_in_a_private_file()
         );
         assert!(!(said + &installation.read(&format!("partners/{format}/destinations.toml"))?).contains("canary"));
     }
-    assert_eq!(installation.path("partners/xml/database-url").metadata()?.permissions().mode() & 0o777, 0o600);
+    let address = installation.ok("echo data/secrets/xml-*").stdout;
+    assert_eq!(installation.path(address.trim()).metadata()?.permissions().mode() & 0o777, 0o600);
+    assert!(installation.read("partners/xml/destinations.toml")?.contains(address.trim()));
+    installation
+        .run(&format!("waybill partner add broken --to . --from {url} --all-rows --sql 'SELECT x'"))
+        .says(4, &[]);
+    installation.ok("echo data/secrets/* partners/*/*").omits(&["broken", "/database-url"]);
     Ok(())
 }
 

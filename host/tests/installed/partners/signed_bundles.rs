@@ -4,7 +4,7 @@ use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{SftpPartner, built_plugin};
 
 /// Ada has two keys. Eve's key is not among the allowed signers.
-async fn requiring_signatures() -> anyhow::Result<SftpPartner> {
+pub(super) async fn requiring_signatures() -> anyhow::Result<SftpPartner> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.frequent_checks();
     acme.ok(
@@ -16,7 +16,7 @@ async fn requiring_signatures() -> anyhow::Result<SftpPartner> {
     Ok(acme)
 }
 
-fn sign(acme: &SftpPartner, keys: &str) -> waybill_tests::CommandOutput {
+pub(super) fn sign(acme: &SftpPartner, keys: &str) -> waybill_tests::CommandOutput {
     acme.ok(&format!("for key in {keys}; do waybill partner sign acme --key $key --yes; done"))
 }
 

@@ -21,7 +21,7 @@ use super::joining::{
 };
 use super::on_record::predict_conflicts;
 use super::state::{BundleState, Candidate, State, conflict, unprotected};
-use super::{BundleChange, Registrar, RegistrarError, RunReport, comparison, outdated, refuse};
+use super::{BundleChange, Registrar, RegistrarError, RunReport, comparison, refuse};
 
 type JoinOutcomes = Vec<(Uuid, JoinOutcome)>;
 
@@ -50,6 +50,15 @@ impl Registrar {
                 }
             }
         };
+        // Only a host with a worker learns from the database whether it takes the whole bundle.
+        if self.pool.role() == Role::Worker && !self.pool.is_dry_run() {
+            let whole = candidates.iter().filter(|one| one.bundle.refused.is_empty());
+            if whole.filter(|one| state.signing.accept(&one.bundle)).count() > 0
+                && let Err(error) = state.signing.exchange(&self.pool).await
+            {
+                run.fail(error.into());
+            }
+        }
         let (mut any, mut changed) = (false, Vec::new());
         for candidate in candidates {
             let fresh = self.unserved_part(&candidate.bundle);
@@ -96,6 +105,14 @@ impl Registrar {
         state: &State,
         candidates: &[Candidate],
     ) -> Result<Result<JoinOutcomes, Vec<Refusal>>, RegistrarError> {
+        let objection = |(index, one): (usize, &Candidate)| {
+            let fault = BundleFault::OnRecord { what: state.signing.objection(&one.bundle)? };
+            Some(Refusal { index, destination: None, fault })
+        };
+        let objections: Vec<_> = candidates.iter().enumerate().filter_map(objection).collect();
+        if !objections.is_empty() {
+            return Ok(Err(objections));
+        }
         if let Some((index, fault)) = conflict(state, candidates) {
             let destination =
                 if let BundleFault::DestinationTaken { destination, .. } = fault { Some(destination) } else { None };
@@ -150,6 +167,7 @@ impl Registrar {
         for (index, fault) in whole.into_iter().rev() {
             let Candidate { directory, contents, bundle, loaded } = candidates.remove(index);
             if let Some(known) = state.known.get_mut(&directory)
+                && bundle.signed().is_none()
                 && known.served.take_if(|served| may_be_half_copied(served, &loaded)).is_some()
             {
                 tracing::error!(
@@ -172,9 +190,6 @@ impl Registrar {
         bundles: &[Arc<Bundle>],
         occasion: impl Fn(&Destination) -> Occasion,
     ) -> Result<Result<JoinOutcomes, Refusal>, RegistrarError> {
-        if let Some((index, fault)) = outdated::first_of(&self.pool, bundles).await? {
-            return Ok(Err(Refusal { index, destination: None, fault }));
-        }
         let (mut all, mut presented, host) = (Vec::new(), BTreeMap::new(), self.serving_host());
         for (index, bundle) in bundles.iter().enumerate() {
             for destination in &bundle.destinations {
@@ -228,7 +243,8 @@ fn serve(state: &mut State, run: &mut RunReport, Candidate { directory, contents
         let (waiting, consequence) = unprotected(&files, &earlier);
         let why = format!("in bundle {}, {refused}{consequence}", bundle.directory);
         let mut affected: Vec<_> = earlier.iter().flat_map(|kept| &kept.destinations).map(|one| one.id).collect();
-        let serving = !affected.is_empty() && waiting.is_empty();
+        let is_valid = earlier.iter().all(|kept| state.signing.objection(kept).is_none());
+        let serving = !affected.is_empty() && waiting.is_empty() && is_valid;
         if affected.is_empty() {
             affected.extend(refused.id.filter(|id| !accepted.contains(id) && state.lacks(*id)));
         }
@@ -242,9 +258,10 @@ fn serve(state: &mut State, run: &mut RunReport, Candidate { directory, contents
         refusals.insert(why, affected);
     }
     let blocked = has_conflict(&bundle).then_some(loaded);
+    let origin = bundle.signed().map(|signed| (bundle.partner.clone(), signed.copy.clone()));
     state.known.insert(
         directory.clone(),
-        BundleState { refusals, contents, served: Some(bundle), kept, blocked, suspended, asked },
+        BundleState { refusals, contents, served: Some(bundle), kept, blocked, suspended, asked, origin },
     );
 }
 

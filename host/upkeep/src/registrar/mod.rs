@@ -14,7 +14,7 @@
 //!
 //! `environment` follows the database's environment, and `admission` decides what is served of a loaded bundle.
 //! `joining` writes a bundle's destinations to the database, `comparison` compares the served versions with the active
-//! ones, `outdated` finds older signed copies, and `rivals` chooses between bundles with the same partner name.
+//! ones, `signing` stops revoked and outdated copies, and `rivals` chooses between bundles with the same partner name.
 
 mod admission;
 mod changes;
@@ -22,9 +22,10 @@ mod comparison;
 pub(crate) mod environment;
 mod joining;
 pub(crate) mod on_record;
-mod outdated;
 pub(crate) mod proposal;
+mod reports;
 pub(crate) mod rivals;
+mod signing;
 mod start;
 mod state;
 
@@ -39,7 +40,7 @@ use uuid::Uuid;
 use waybill_bundle::{BundleError, BundleFault, UncheckedBundle};
 use waybill_plugin::{Bundle, BundleDigests, PluginError, Plugins, Registry, Scanner};
 use waybill_rules::job::facts::Sha256;
-use waybill_store::hosts::{Refusals, RefusedProtection};
+use waybill_store::hosts::{Refusals, RefusedProtection, Signer};
 use waybill_store::{self as store, Pool, StoreError};
 
 pub use self::changes::BundleChange;
@@ -64,6 +65,7 @@ pub struct Registrar {
     /// A copy of the refusals in `state`, which is locked for the whole of a run.
     refusals: watch::Sender<Refusals>,
     refused_protection: watch::Sender<RefusedProtection>,
+    signers: watch::Sender<Vec<Signer>>,
 }
 
 /// The results of a run so far.
@@ -100,6 +102,7 @@ impl Registrar {
             state: Mutex::new(state),
             refusals: watch::Sender::default(),
             refused_protection: watch::Sender::default(),
+            signers: watch::Sender::default(),
         }
     }
 
@@ -127,7 +130,7 @@ impl Registrar {
         let mut state = self.state.lock().await;
         let mut run = RunReport::default();
         self.scan_and_compare(&mut state, &mut run).await;
-        run.into_result()
+        self.finish(&mut state, run).await
     }
 
     /// Returns the names of the bundles that wait to be compiled.
@@ -135,17 +138,6 @@ impl Registrar {
         let state = self.state.lock().await;
         let compiling = state.compiling.iter().map(|compiling| &compiling.directory);
         compiling.chain(state.uncompiled.keys()).map(|directory| directory_name(directory)).collect()
-    }
-
-    /// Watches the reasons for which bundles or destinations are refused. The receiver is also notified when the served
-    /// bundles change.
-    pub fn refusals(&self) -> watch::Receiver<Refusals> {
-        self.refusals.subscribe()
-    }
-
-    /// Watches the protection (encryption, signing or approval) that the refused bundles ask for.
-    pub fn refused_protection(&self) -> watch::Receiver<RefusedProtection> {
-        self.refused_protection.subscribe()
     }
 
     /// Scans and applies all changes. It returns when nothing is left to compile.
@@ -174,7 +166,7 @@ impl Registrar {
                 () = tokio::time::sleep(self.scan_every) => self.scan_and_compare(&mut state, &mut run).await,
             }
         }
-        run.into_result()
+        self.finish(&mut state, run).await
     }
 
     /// Scans the directory, and then compares what is served with the database.
@@ -189,7 +181,10 @@ impl Registrar {
     /// conflict.
     async fn scan(&self, state: &mut State, run: &mut RunReport) {
         let mut read_ahead = std::mem::take(&mut state.read_ahead);
-        let found = match self.read_directory(state).await {
+        let found = self.read_directory(state).await;
+        // A signer is revoked even while the partners directory cannot be read.
+        let may_verify = self.follow_signing(state).await.map_err(|error| run.fail(error)).unwrap_or_default();
+        let found = match found {
             Ok(found) => found,
             Err(error) => return run.fail(error),
         };
@@ -213,6 +208,7 @@ impl Registrar {
             .filter(|(directory, contents)| {
                 let known = state.known.get(*directory);
                 may_load
+                    && may_verify
                     && is_stable(directory)
                     && known.is_none_or(|known| known.contents != **contents)
                     && !state.is_to_be_compiled(directory, **contents)
@@ -252,6 +248,23 @@ impl Registrar {
             self.admit(state, run, candidates).await;
         }
         self.admit_blocked(state, run).await;
+    }
+
+    /// Stops the copies whose signatures no longer count, or that are outdated. Returns true if bundles can be verified.
+    async fn follow_signing(&self, state: &mut State) -> Result<bool, RegistrarError> {
+        let Some(policy) = self.plugins.signature_policy() else { return Ok(true) };
+        let own = policy.clone();
+        let read = tokio::task::spawn_blocking(move || own.read_signers()).await;
+        let read = read.map_err(|error| RegistrarError::Interrupted { why: error.to_string() })?;
+        if state.signing.follow_signers(policy, read) {
+            self.update_registry(state);
+        }
+        let has_learned = state.signing.exchange(&self.pool).await;
+        if !matches!(has_learned, Ok(false)) {
+            self.update_registry(state);
+        }
+        has_learned?;
+        Ok(state.signing.can_verify())
     }
 
     async fn outranked(&self, directories: Vec<PathBuf>) -> Result<BTreeMap<String, String>, RegistrarError> {
@@ -316,29 +329,6 @@ impl Registrar {
         }
     }
 
-    fn update_registry(&self, state: &State) {
-        self.registry.replace(state.known.values().flat_map(BundleState::in_service).collect());
-        self.publish_refusals(state);
-    }
-
-    /// Also updates the registry, if a refusal has suspended a destination or ended its suspension.
-    fn update_refusals(&self, state: &State) {
-        let is_outdated = |known: &BundleState| {
-            let mut all = known.accepted().flat_map(|bundle| &bundle.destinations);
-            all.any(|one| known.suspended.contains(&one.id) == self.registry.find(one.id).is_some())
-        };
-        if state.known.values().any(is_outdated) {
-            self.update_registry(state);
-        } else {
-            self.publish_refusals(state);
-        }
-    }
-
-    fn publish_refusals(&self, state: &State) {
-        self.refused_protection.send_replace(state.known.values().flat_map(|known| known.asked.clone()).collect());
-        self.refusals.send_replace(state.known.values().flat_map(|known| known.refusals.clone()).collect());
-    }
-
     async fn read_directory(&self, state: &mut State) -> Result<BundleDigests, RegistrarError> {
         let partners = self.partners.clone();
         Ok(with_scanner(state, move |scanner| scanner.scan(&partners)).await??)
@@ -383,10 +373,14 @@ fn refuse(
     let bundle = directory_name(&directory);
     let old = state.known.remove(&directory);
     let earlier: Vec<_> = old.iter().flat_map(BundleState::accepted).cloned().collect();
+    // An outdated copy must not hold up the newer one by asking for protection that the signers have given up.
+    let origin = state.signing.origin_of(&directory);
+    let is_outdated = state.signing.is_outdated(origin.as_ref());
     let files = UncheckedBundle::read(&directory);
-    let (suspended, consequence) = unprotected(&files, &earlier);
+    let (suspended, consequence) = unprotected(&files, if is_outdated { &[] } else { &earlier });
+    let is_valid = earlier.iter().all(|served| state.signing.objection(served).is_none());
     let mut affected: Vec<_> = earlier.iter().flat_map(|served| &served.destinations).map(|one| one.id).collect();
-    let (why, serving) = (format!("{refused}{consequence}"), !affected.is_empty() && suspended.is_empty());
+    let (why, serving) = (format!("{refused}{consequence}"), !affected.is_empty() && suspended.is_empty() && is_valid);
     if affected.is_empty() && blocked.is_none() {
         affected.extend(files.destinations().filter(|id| state.lacks(*id)));
     }
@@ -394,7 +388,7 @@ fn refuse(
     let refusals = Refusals::from([(why.clone(), affected)]);
     let logged = old.as_ref().is_some_and(|old| old.contents == contents && old.refusals.keys().eq(refusals.keys()));
     let (served, kept) = old.map(|old| (old.served, old.kept)).unwrap_or_default();
-    state.known.insert(directory, BundleState { refusals, contents, served, kept, blocked, suspended, asked });
+    state.known.insert(directory, BundleState { refusals, contents, served, kept, blocked, suspended, asked, origin });
     if !logged {
         run.report(BundleChange::Refused { bundle, why, serving });
     }

@@ -79,6 +79,7 @@ impl Proposal {
         let registrar = Registrar::new(dry.clone(), self.plugins.clone(), self.partners.clone(), registry);
         let outranked = registrar.outranked(self.loaded.iter().map(|(path, ..)| path.clone()).collect()).await?;
         let (mut state, mut run) = (State { outranked, ..State::default() }, RunReport::default());
+        state.signing.exchange(dry).await?;
         let mut candidates: Vec<_> = (self.loaded.iter().cloned())
             .map(|(directory, contents, bundle)| Candidate { directory, contents, loaded: Arc::clone(&bundle), bundle })
             .collect();

@@ -19,6 +19,11 @@ pub(super) struct State {
     /// The database's environment and related facts when bundles were last loaded.
     pub database: Arc<DatabaseFacts>,
     pub comparison: super::comparison::Comparison,
+    pub signing: super::signing::Signing,
+    /// Why each copy is out of service although it was accepted, as last reported.
+    pub stopped: BTreeSet<String>,
+    /// The name of each refused bundle and the reason, until they are in the audit log.
+    pub unaudited: Vec<(String, String)>,
     /// What the previous scan found, if there was one.
     pub last_scan: Option<BundleDigests>,
     /// The host has just scanned at its start. The first run skips its own scan, since two so close together prove
@@ -38,6 +43,23 @@ pub(super) struct State {
 }
 
 impl State {
+    /// The bundles, with only the destinations that may be served.
+    pub fn in_service(&self) -> Vec<Arc<Bundle>> {
+        let accepted = self.known.values().flat_map(BundleState::unsuspended);
+        accepted.filter(|bundle| self.signing.objection(bundle).is_none()).collect()
+    }
+
+    /// The accepted copies that may no longer be served, each with a sentence that says why.
+    pub fn objections(&self) -> impl Iterator<Item = (&Arc<Bundle>, String)> {
+        self.known.values().flat_map(BundleState::accepted).filter_map(|bundle| {
+            let why = self.signing.objection(bundle)?;
+            Some((
+                bundle,
+                format!("bundle {} is no longer served, and its jobs wait for a valid copy: {why}", bundle.directory),
+            ))
+        })
+    }
+
     /// The last good version of a suspended destination.
     pub fn suspended(&self, id: Uuid) -> Option<&Arc<Destination>> {
         let known = self.known.values().find(|known| known.suspended.contains(&id))?;
@@ -80,6 +102,8 @@ pub(super) struct BundleState {
     /// The destinations whose last good version is not served, because a refused change asks for more protection.
     pub suspended: HashSet<Uuid>,
     pub asked: RefusedProtection,
+    /// The signed copy that the directory's files come from. An outdated one asks for no protection.
+    pub origin: Option<super::signing::Origin>,
 }
 
 impl BundleState {
@@ -88,7 +112,7 @@ impl BundleState {
         self.served.iter().chain(&self.kept)
     }
 
-    pub fn in_service(&self) -> impl Iterator<Item = Arc<Bundle>> {
+    fn unsuspended(&self) -> impl Iterator<Item = Arc<Bundle>> {
         self.accepted().filter_map(|bundle| {
             if self.suspended.is_empty() {
                 return Some(Arc::clone(bundle));

@@ -20,7 +20,7 @@ use super::contract::Answers;
 use super::endpoint::KEY_FILE;
 use super::file::FileOptions;
 use super::keeping::KeepingOptions;
-use super::query::{ADDRESS_FILE, Query};
+use super::query::Query;
 use super::schedule::ScheduleOptions;
 use super::tenant::ChosenTenant;
 use crate::cli::arguments::UsageError;
@@ -95,6 +95,7 @@ impl Draft {
         let encrypted = if self.file.encrypts() { "yes, with OpenPGP" } else { "no" };
         let mut text = format!("  files     {}\n  encrypted {encrypted}\n", self.file_name());
         if let Some(query) = &self.query {
+            text.extend(query.address_file.as_ref().map(|file| file.summary() + "\n"));
             text += &format!("  rows      {}\n", query.which_rows());
             if query.begins_with_history() {
                 text += "  history   the first file has all existing rows, however old, unless you run `waybill row skip` before it\n";
@@ -128,18 +129,9 @@ impl Draft {
         if let Some(key) = &self.file.public_key {
             write_file(&bundle.join(PUBLIC_KEY_FILE), key, SHARED)?;
         }
-        let address = self.query.as_ref().and_then(|query| query.secret_address.as_ref());
-        let mut ignored = String::new();
-        for (name, secret) in [(ADDRESS_FILE, address), (KEY_FILE, self.new_key.as_ref().map(|key| &key.private))] {
-            if let Some(secret) = secret {
-                write_file(&bundle.join(name), secret, 0o600)?;
-                ignored += &format!("/{name}\n");
-            }
-        }
-        if !ignored.is_empty() {
-            write_file(&bundle.join(".gitignore"), &ignored, SHARED)?;
-        }
         if let Some(key) = &self.new_key {
+            write_file(&bundle.join(KEY_FILE), &key.private, 0o600)?;
+            write_file(&bundle.join(".gitignore"), &format!("/{KEY_FILE}\n"), SHARED)?;
             write_file(&bundle.join(format!("{KEY_FILE}.pub")), &format!("{}\n", key.public), SHARED)?;
         }
         Ok(())

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 use serde_json::json;
 use uuid::Uuid;
+use waybill_bundle::signatures::LIST_FILE;
 use waybill_bundle::{DESTINATIONS_FILE, DESTINATIONS_FOLDER, DestinationTexts, read_text, with_shared_table};
 use waybill_operations::bundles::connectable;
 use waybill_operations::server_check::{self, findings_text};
@@ -18,6 +19,7 @@ use waybill_remote::Finding;
 use waybill_rules::environment::Environment;
 use waybill_service::config::Config;
 
+use super::address_file::AddressFile;
 use super::bundle::{SHARED, identity, lines, write_file};
 use super::endpoint::KEY_FILE;
 use super::prompt::Prompt;
@@ -33,6 +35,7 @@ struct NewFiles {
     stem: String,
     secrets: Vec<String>,
     public_key: Option<String>,
+    address: Option<AddressFile>,
 }
 
 impl Add {
@@ -78,6 +81,7 @@ impl Add {
         }
         put_in_place(&directory, &file, &text)?;
         files.secrets.clear();
+        files.address.iter_mut().for_each(AddressFile::keep);
         let document = json!({
             "outcome": "Added", "bundle": directory, "file": directory.join(&file), "destination": id,
             "partner": examined.manifest.as_ref().map(|manifest| &manifest.partner),
@@ -87,6 +91,9 @@ impl Add {
         });
         output
             .answer(&document, || self.added_to(&files, &tenant, rewritten.is_some(), findings.is_some(), embedded))?;
+        if config.signatures.is_some() || directory.join(LIST_FILE).exists() {
+            output.remark(&super::signing_needed(&directory, config))?;
+        }
         Ok(Ended::Done)
     }
 
@@ -144,10 +151,9 @@ impl Add {
     ) -> anyhow::Result<String> {
         let mut entries = Vec::from_iter(self.query.all_rows.then(|| ("all_rows", true.into())));
         if self.query.has_database() {
-            let query::Query { mut database, secret_address, .. } = self.query.ask_for_database(prompt, config)?;
-            if let Some(address) = secret_address {
-                database.1 = files.write_secret(query::ADDRESS_FILE, &address)?.into();
-            }
+            let query::Query { database, address_file, .. } =
+                self.query.ask_for_database(&self.name, prompt, config)?;
+            files.address = address_file;
             entries.push(database);
         }
         let (line, names) = (lines(&entries), texts.shared_queries());
@@ -241,6 +247,7 @@ impl Add {
             format!("  shares    [shared] in {DESTINATIONS_FILE}{moved}"),
             "  rows      tracked separately, so it also gets rows already sent to other destinations".to_owned(),
         ];
+        text.extend(files.address.as_ref().map(AddressFile::summary));
         text.extend(tenant.summary(false));
         text.extend(files.public_key.as_ref().map(|key| format!("Send the partner this public key:\n{key}")));
         let hosts = self.environment.map_or_else(|| "Hosts".to_owned(), |one| format!("Hosts of the {one} database"));
@@ -329,7 +336,7 @@ impl NewFiles {
         while bundle.join(format!("{stem}.toml")).exists() {
             stem = format!("{stem}.{}", tenant.typed());
         }
-        Self { bundle: bundle.to_owned(), stem, secrets: Vec::new(), public_key: None }
+        Self { bundle: bundle.to_owned(), stem, secrets: Vec::new(), public_key: None, address: None }
     }
 
     /// Returns the file's path in the bundle.

@@ -208,7 +208,7 @@ impl Interview<'_> {
     }
 
     async fn database(&mut self) -> anyhow::Result<()> {
-        self.draft.query = Some(self.query.ask_for_database(self.prompt, self.config)?);
+        self.draft.query = Some(self.query.ask_for_database(&self.draft.name, self.prompt, self.config)?);
         if self.prompt.is_interactive() {
             self.describe_query().await?;
         }

@@ -5,6 +5,7 @@
 
 mod access;
 mod address;
+mod address_file;
 mod azure;
 mod bundle;
 mod contract;
@@ -133,9 +134,10 @@ impl Add {
         let mut interview =
             Interview { draft, endpoint, query, config, prompt, output, may_connect, progress: Progress::default() };
         let staged = interview.run().await?;
-        let (draft, findings) = (interview.draft, interview.progress.findings);
+        let (mut draft, findings) = (interview.draft, interview.progress.findings);
         let bundle = partners.join(&draft.name);
         std::fs::rename(&staged.path, &bundle).with_context(|| cannot_write(partners))?;
+        draft.query.iter_mut().flat_map(|query| &mut query.address_file).for_each(address_file::AddressFile::keep);
         let document = json!({
             "outcome": "Added", "bundle": bundle, "partner": draft.name, "destination": draft.id,
             "tenant": draft.tenant.id, "tenant_name": draft.tenant.name, "contract": staged.manifest.contract,
@@ -148,8 +150,24 @@ impl Add {
             }
         }
         output.answer(&document, || added(&draft, &bundle, config, embedded, findings.is_some()))?;
+        if config.signatures.is_some() {
+            output.remark(&signing_needed(&bundle, config))?;
+        }
         Ok(Ended::Done)
     }
+}
+
+fn signing_needed(bundle: &Path, config: &Config) -> String {
+    let who = match config.signatures.as_ref().map(|signatures| signatures.required) {
+        Some(1) => "one person".to_owned(),
+        Some(required) => format!("each of {required} people"),
+        None => "each signer".to_owned(),
+    };
+    format!(
+        "\nBefore those steps, have {who} run this. Until then, hosts that require signatures refuse the whole bundle, and \
+         keep an earlier version of it only until they restart.\n  waybill partner sign {} --key KEY",
+        bundle.display()
+    )
 }
 
 fn partner_name(text: &str) -> Result<String, &'static str> {

@@ -17,13 +17,12 @@ use waybill_service::config::Config;
 use waybill_source::{Column, Database, Dialect, Layout, SourceError, key_columns, repeated_name};
 
 use super::access::absolute;
+use super::address_file::AddressFile;
 use super::example::Example;
 use super::prompt::{Prompt, any_text, existing_file, yes_or_no};
 use super::proposal::{WholeTable, table_name};
 use crate::cli::arguments::UsageError;
 
-/// The private file in the bundle for an address that has a password.
-pub(super) const ADDRESS_FILE: &str = "database-url";
 pub(super) const NOT_WRITTEN: &str = "\nNo bundle was written.";
 const KEY_QUESTION: &str = "Which columns identify a row? (such as id, or order_id, line)";
 pub(super) const DESCRIBE_WITHIN: Duration = Duration::from_secs(20);
@@ -34,7 +33,7 @@ const LONGEST_QUERY_BYTES: u64 = 512 << 10;
 pub(super) struct QueryOptions {
     /// The database: `postgres://USER@HOST/NAME` or `mysql://USER@HOST/NAME`.
     ///
-    /// Use `mysql://` for MariaDB too. An address with a password is kept in a private file in the bundle. For a trial,
+    /// Use `mysql://` for MariaDB too. An address with a password is kept in a private file in the data directory. For a trial,
     /// `embedded` is the private database of `serve --embedded`.
     #[arg(long, value_name = "URL", group = "database")]
     from: Option<String>,
@@ -83,8 +82,7 @@ pub(super) struct Query {
     pub find_by: Vec<String>,
     /// The key of `destinations.toml` that names the database, and its value.
     pub database: (&'static str, Value),
-    /// What belongs in [`ADDRESS_FILE`].
-    pub secret_address: Option<String>,
+    pub address_file: Option<AddressFile>,
     pub is_embedded: bool,
     pub dialect: Dialect,
     place: Database,
@@ -92,7 +90,7 @@ pub(super) struct Query {
 
 impl QueryOptions {
     /// Returns a query that reads nothing, with which the database can be tried before the real one is known.
-    pub fn ask_for_database(&mut self, prompt: Prompt, config: &Config) -> anyhow::Result<Query> {
+    pub fn ask_for_database(&mut self, name: &str, prompt: Prompt, config: &Config) -> anyhow::Result<Query> {
         if !self.has_database() {
             let question = "Which database has the rows? (postgres://USER@HOST/NAME, mysql://…, $NAME for a variable with that, or `embedded`)";
             let parse = |text: &str| match text.strip_prefix('$') {
@@ -102,7 +100,7 @@ impl QueryOptions {
             (self.from, self.from_env) =
                 prompt.require(question, "there is no database; use --from, --from-env or --from-file", parse)?;
         }
-        let (mut secret_address, mut is_embedded) = (None, false);
+        let (mut address_file, mut is_embedded) = (None, false);
         let (database, place) = match (&self.from_env, &self.from_file) {
             (Some(variable), _) => (("url_env", variable.as_str().into()), Database::UrlEnv(variable.clone())),
             (None, Some(file)) => (("url_file", absolute(file)?), Database::UrlFile(file.clone())),
@@ -112,8 +110,8 @@ impl QueryOptions {
                 is_embedded = url == "embedded";
                 let url = if is_embedded { app::embedded_url(config)? } else { url };
                 if !is_embedded && carries_password(&url) {
-                    secret_address = Some(url.clone());
-                    (("url_file", ADDRESS_FILE.into()), Database::Url(url))
+                    let file = address_file.insert(AddressFile::write(&config.directories.data, name, &url)?);
+                    (("url_file", absolute(file.path())?), Database::Url(url))
                 } else {
                     (("url", url.as_str().into()), Database::Url(url))
                 }
@@ -128,7 +126,7 @@ impl QueryOptions {
             keyed: None,
             find_by: Vec::new(),
             database,
-            secret_address,
+            address_file,
             is_embedded,
             // An address that cannot be read is reported when the database is tried.
             dialect: Dialect::of_database(&place).unwrap_or_default(),
