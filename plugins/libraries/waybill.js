@@ -1,5 +1,6 @@
 // Waybill's library for builders in JavaScript and TypeScript: rows by column name, exact decimals, and a text file that
 // counts its rows. `waybill plugin new` wrote this copy. Commit it; to update it, take the file from a new bundle.
+// Library version: 0.7.0
 
 import { open } from 'waybill:partner/source@0.6.0';
 
@@ -14,6 +15,7 @@ const AMBIGUOUS = -1;
 /** Text is collected up to this length, because each call of the host takes time. */
 const CHUNK_LENGTH = 64 * 1024;
 const DECIMAL = /^([+-]?\d+)(?:\.(\d+))?$/;
+const NOT_ASCII = /[\x80-\uffff]/g;
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
@@ -136,15 +138,15 @@ export class Row {
   }
 
   /**
-   * Reads a floating-point number or an integer. Use `decimal` for amounts.
+   * Reads a floating-point number, or an integer that fits one exactly. Use `decimal` for amounts.
    * @template [T=never]
    * @param {string} column
    * @param {T} [ifNull]
    * @returns {number | T}
    */
   float(column, ifNull) {
-    return this.#read(column, ifNull, 'a floating-point number', (text, kind) =>
-      kind === FLOAT || kind === INTEGER ? Number(text) : undefined,
+    return this.#read(column, ifNull, 'a floating-point number, or an integer that fits one exactly', (text, kind) =>
+      kind === FLOAT || (kind === INTEGER && BigInt(Number(text)) === BigInt(text)) ? Number(text) : undefined,
     );
   }
 
@@ -259,6 +261,7 @@ export class Decimal {
    * @param {number} places
    */
   round(places) {
+    places = Decimal.#checked(places);
     if (places >= this.#places) return Decimal.#of(this.toUnits(places), places);
     const divisor = 10n ** BigInt(this.#places - places);
     return Decimal.#of((this.#units + (this.#units < 0n ? -divisor : divisor) / 2n) / divisor, places);
@@ -282,6 +285,7 @@ export class Decimal {
    * @returns {string}
    */
   toFixed(places) {
+    places = Decimal.#checked(places);
     const units = this.toUnits(places);
     const digits = String(units < 0n ? -units : units).padStart(places + 1, '0');
     const unsigned = places > 0 ? `${digits.slice(0, -places)}.${digits.slice(-places)}` : digits;
@@ -307,11 +311,19 @@ export class Decimal {
   }
 
   /**
+   * Returns the places as a number, because a setting supplies them as text.
+   * @param {number} places
+   */
+  static #checked(places) {
+    if (places < 0) throw new RangeError('the number of decimal places must not be negative');
+    return Number(places);
+  }
+
+  /**
    * @param {bigint} units
    * @param {number} places
    */
   static #of(units, places) {
-    if (places < 0) throw new RangeError('the number of decimal places must not be negative');
     const decimal = new Decimal(0);
     decimal.#units = units;
     decimal.#places = places;
@@ -319,13 +331,69 @@ export class Decimal {
   }
 }
 
+/** The characters of the bytes from 128 to 255, in two encodings that `TextDecoder` lacks. */
+const CP437 =
+  'ÇüéâäàåçêëèïîìÄÅÉæÆôöòûùÿÖÜ¢£¥₧ƒáíóúñÑªº¿⌐¬½¼¡«»░▒▓│┤╡╢╖╕╣║╗╝╜╛┐└┴┬├─┼╞╟╚╔╩╦╠═╬╧╨╤╥╙╘╒╓╫╪┘┌█▄▌▐▀αßΓπΣσµτΦΘΩδ∞φε∩≡±≥≤⌠⌡÷≈°∙·√ⁿ²■\u00a0';
+const CP850 =
+  'ÇüéâäàåçêëèïîìÄÅÉæÆôöòûùÿÖÜø£Ø×ƒáíóúñÑªº¿®¬½¼¡«»░▒▓│┤ÁÂÀ©╣║╗╝¢¥┐└┴┬├─┼ãÃ╚╔╩╦╠═╬¤ðÐÊËÈıÍÎÏ┘┌█▄¦Ì▀ÓßÔÒõÕµþÞÚÛÙýÝ¯´\u00ad±‗¾¶§÷¸°¨·¹³²■\u00a0';
+
 /**
- * The partner's file, in UTF-8. For another encoding, pass bytes in place of text. It adds no line breaks.
+ * Returns the characters of the bytes from 128 on, in a single-byte encoding. An unused byte has U+FFFD.
+ * @param {string} name
+ * @returns {string}
+ */
+function upperHalf(name) {
+  const bytes = Uint8Array.from({ length: 128 }, (_, index) => 128 + index);
+  const latin1 = String.fromCharCode(...bytes);
+  /** @param {string} label */
+  const decoded = (label) => new TextDecoder(label).decode(bytes);
+  // `TextDecoder` takes these three for Windows encodings, which have more characters.
+  if (/^(us-)?ascii$/.test(name)) return '';
+  if (/^(iso-8859-1|latin-?1)$/.test(name)) return latin1;
+  if (name === 'iso-8859-9') return latin1.slice(0, 32) + decoded('windows-1254').slice(32);
+  // It also fills the unused bytes of a Windows encoding with control characters.
+  if (/^(windows-|cp)125[0-8]$/.test(name)) return decoded(name).replace(/[\x80-\x9f]/g, '\ufffd');
+  if (/^(iso-8859-([2-8]|1[03-6])|koi8-r|cp866)$/.test(name)) return decoded(name);
+  if (name === 'cp437') return CP437;
+  if (name === 'cp850') return CP850;
+  const known =
+    'utf-8, us-ascii, iso-8859-1 to -10 and -13 to -16, windows-1250 to -1258, cp437, cp850, cp866 and koi8-r';
+  throw { tag: 'invalid', val: `a TextFile cannot write the encoding "${name}"; it writes ${known}` };
+}
+
+/**
+ * Returns two functions. `fits` says whether the encoding has all characters of a text, and `encode` takes such a text.
+ * @param {string} name
+ * @returns {{ fits(text: string): boolean, encode(text: string): Uint8Array }}
+ */
+function encodingOf(name) {
+  if (/^utf-?8$/.test(name)) {
+    // `slice` can cut a character such as an emoji in two, and `TextEncoder` would write U+FFFD for the half.
+    return { fits: (text) => /** @type {any} */ (text).isWellFormed(), encode: (text) => encoder.encode(text) };
+  }
+  const byteOf = new Map([...upperHalf(name)].map((character, index) => [character, 128 + index]));
+  byteOf.delete('\ufffd');
+  const missing = new RegExp(`[^\\x00-\\x7f${[...byteOf.keys()].join('')}]`);
+  return {
+    fits: (text) => !missing.test(text),
+    encode(text) {
+      // The engine's encoder is much faster than a loop, so it writes the ASCII and leaves a byte for each other character.
+      const bytes = encoder.encode(text.replace(NOT_ASCII, ' '));
+      for (const found of text.matchAll(NOT_ASCII)) bytes[found.index] = /** @type {number} */ (byteOf.get(found[0]));
+      return bytes;
+    },
+  };
+}
+
+/**
+ * The partner's file. It adds no line breaks, and fails at a character that its encoding lacks.
  * Write everything through this class, and end `build` with `return file.finish()`.
  */
 export class TextFile {
   #job;
   #output;
+  #encodingName;
+  #encoding;
   #waiting = '';
   #count = 0;
   #isFinished = false;
@@ -338,10 +406,13 @@ export class TextFile {
    * Takes the arguments of `build`.
    * @param {{ scope: Setting[] }} job
    * @param {{ write(bytes: Uint8Array): void }} output
+   * @param {string} [encoding] UTF-8, or a single-byte encoding such as 'iso-8859-1', 'windows-1252' or 'cp850'.
    */
-  constructor(job, output) {
+  constructor(job, output, encoding = 'utf-8') {
     this.#job = job;
     this.#output = output;
+    this.#encodingName = encoding;
+    this.#encoding = encodingOf(String(encoding).toLowerCase());
   }
 
   /** The number of rows that were written so far, for example for a trailer. */
@@ -367,16 +438,7 @@ export class TextFile {
    * @param {string | Uint8Array} content
    */
   write(content) {
-    if (this.#isFinished) throw new Error('the file was written to after finish()');
-    if (typeof content === 'string') {
-      this.#waiting += content;
-      if (this.#waiting.length >= CHUNK_LENGTH) this.#flush();
-    } else if (content instanceof Uint8Array) {
-      this.#flush();
-      this.#output.write(content);
-    } else {
-      throw new TypeError('a TextFile takes a string or a Uint8Array');
-    }
+    this.#append(content);
   }
 
   /**
@@ -387,7 +449,7 @@ export class TextFile {
   writeRow(row, content) {
     if (!(row instanceof Row)) throw new TypeError('writeRow takes the row first, and then its text');
     if (content?.length === 0 && !this.#written.has(row)) throw row.failure('its record is empty');
-    this.write(content);
+    this.#append(content, row);
     if (!this.#written.has(row)) this.#count += 1;
     this.#written.add(row);
     this.#unwritten.delete(row);
@@ -402,9 +464,32 @@ export class TextFile {
     return { rows: BigInt(this.#count) };
   }
 
+  /**
+   * @param {string | Uint8Array} content
+   * @param {Row} [row] The row that a failure names.
+   */
+  #append(content, row) {
+    if (this.#isFinished) throw new Error('the file was written to after finish()');
+    if (typeof content === 'string') {
+      if (!this.#encoding.fits(content)) {
+        const why = encodingOf('utf-8').fits(content)
+          ? `a character cannot be written in ${this.#encodingName}`
+          : "a character was cut in two; shorten a text with [...text].slice(0, length).join('')";
+        throw row ? row.failure(why) : failure(why);
+      }
+      this.#waiting += content;
+      if (this.#waiting.length >= CHUNK_LENGTH) this.#flush();
+    } else if (content instanceof Uint8Array) {
+      this.#flush();
+      this.#output.write(content);
+    } else {
+      throw new TypeError('a TextFile takes a string or a Uint8Array');
+    }
+  }
+
   #flush() {
     if (this.#waiting === '') return;
-    this.#output.write(encoder.encode(this.#waiting));
+    this.#output.write(this.#encoding.encode(this.#waiting));
     this.#waiting = '';
   }
 }

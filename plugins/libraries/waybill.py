@@ -1,6 +1,7 @@
 """Waybill's library for builders in Python: rows by column name, exact decimals, and a text file that counts its rows.
 
 `waybill plugin new` wrote this copy. Commit it; to update it, take the file from a new bundle.
+Library version: 0.7.0
 """
 
 import codecs
@@ -16,7 +17,19 @@ from wit_world.imports import source
 from wit_world.imports.output import File
 from wit_world.imports.types import Failure_Invalid, Failure_Other, Job, Setting
 
-__all__ = ["Built", "File", "Job", "Row", "TextFile", "failure", "rows", "setting", "to_fixed", "to_units"]
+__all__ = [
+    "Built",
+    "File",
+    "Job",
+    "Row",
+    "TextFile",
+    "failure",
+    "round_half_up",
+    "rows",
+    "setting",
+    "to_fixed",
+    "to_units",
+]
 
 # The kinds of values, as the host numbers them in a batch.
 _NULL, _BOOLEAN, _INTEGER, _FLOAT, _TEXT, _BYTES = range(6)
@@ -92,7 +105,8 @@ class Row:
     def decimal(self, column: str, if_null: T | _Default = _Default.FAIL) -> Decimal | T:
         """Reads an exact number. A floating-point column is refused, because its values are already rounded.
 
-        Write it with `to_fixed`, because `str` may use an exponent. Python computes with 28 digits by default.
+        Write it with `to_fixed`, because `str` may use an exponent, and round it with `round_half_up`.
+        Python computes with 28 digits by default.
         """
         return self._read(column, if_null, "an exact number; cast it to a decimal type in the query", _decimal)
 
@@ -125,8 +139,8 @@ class Row:
 
     # These two come last, because they hide the built-in types of the same names from the rest of the class.
     def float(self, column: str, if_null: T | _Default = _Default.FAIL) -> float | T:
-        """Reads a floating-point number or an integer. Use `decimal` for amounts."""
-        return self._read(column, if_null, "a floating-point number", _float)
+        """Reads a floating-point number, or an integer that fits one exactly. Use `decimal` for amounts."""
+        return self._read(column, if_null, "a floating-point number, or an integer that fits one exactly", _float)
 
     def bytes(self, column: str, if_null: T | _Default = _Default.FAIL) -> bytes | T:
         return self._read(column, if_null, "binary", _bytes)
@@ -145,11 +159,25 @@ def _boolean(text: str, kind: int) -> bool | None:
 
 
 def _float(text: str, kind: int) -> float | None:
-    return float(text) if kind in (_FLOAT, _INTEGER) else None
+    return float(text) if kind == _FLOAT or (kind == _INTEGER and float(text) == int(text)) else None
 
 
 def _bytes(text: str, kind: int) -> bytes | None:
     return bytes.fromhex(text) if kind == _BYTES else None
+
+
+def round_half_up(number: Decimal | int, places: int) -> Decimal:
+    """Rounds to this many decimal places. A half is rounded away from zero, as in PostgreSQL: 528.025 becomes 528.03.
+
+    Python's own `round` and `quantize` choose the even digit, and give 528.02. The decimal context has no effect here.
+    """
+    if isinstance(number, float):
+        raise TypeError("round_half_up takes a Decimal or an int, because a float is already rounded")
+    if places < 0:
+        raise ValueError("the number of decimal places must not be negative")
+    numerator, denominator = number.as_integer_ratio()
+    units = (2 * abs(numerator) * 10**places + denominator) // (2 * denominator)
+    return Decimal(f"{-units if numerator < 0 else units}E-{places}")
 
 
 def to_units(number: Decimal | int, places: int) -> int:
@@ -159,7 +187,7 @@ def to_units(number: Decimal | int, places: int) -> int:
     numerator, denominator = number.as_integer_ratio()
     units, rest = divmod(numerator * 10**places, denominator)
     if rest:
-        raise failure(f"a number has more than {places} decimal places; round it first")
+        raise failure(f"a number has more than {places} decimal places; round it first, with round_half_up")
     return units
 
 

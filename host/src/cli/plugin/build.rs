@@ -99,6 +99,12 @@ impl Build {
         let mut built = Vec::new();
         let mut files = Vec::new();
         for (part, language) in parts {
+            if let Some(library) = language.library().filter(|_| part == World::Builder)
+                && let Some(warning) =
+                    library.warning(&directory).with_context(|| format!("builder/{} cannot be read", library.name))?
+            {
+                steps.warn(&warning);
+            }
             let made = match language {
                 Language::Rust => None,
                 Language::Javascript | Language::Typescript => {

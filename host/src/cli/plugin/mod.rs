@@ -9,6 +9,7 @@ mod build;
 mod cached;
 mod inspect;
 mod inspect_component;
+mod library;
 mod list;
 mod new;
 mod sdk;

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use clap::ValueEnum;
 use waybill_bundle::World;
 
+use super::library::Library;
 use super::sdk;
 
 /// What a part is written in.
@@ -56,8 +57,8 @@ struct Starter {
     answers: &'static str,
     /// The other files of each plugin's folder.
     beside: &'static [(&'static str, &'static str)],
-    /// The name and text of the library that a builder's folder gets. Rust has a crate instead, which `sdk` writes.
-    library: Option<(&'static str, &'static str)>,
+    /// The library that a builder's folder gets. Rust has a crate instead, which `sdk` writes.
+    library: Option<Library>,
     /// The language's section of the README.
     steps: &'static str,
 }
@@ -80,7 +81,7 @@ const JAVASCRIPT: Starter = Starter {
     api: include_str!("template/javascript/api.js"),
     answers: include_str!("template/javascript/answers.js"),
     beside: &[("package.json", include_str!("template/javascript/package.json"))],
-    library: Some(("waybill.js", include_str!("../../../../plugins/libraries/waybill.js"))),
+    library: Some(Library::JAVASCRIPT),
     steps: include_str!("template/javascript.md"),
 };
 
@@ -105,11 +106,15 @@ const PYTHON: Starter = Starter {
     api: include_str!("template/python/api.py"),
     answers: include_str!("template/python/answers.py"),
     beside: &[("requirements.txt", include_str!("template/python/requirements.txt"))],
-    library: Some(("waybill.py", include_str!("../../../../plugins/libraries/waybill.py"))),
+    library: Some(Library::PYTHON),
     steps: include_str!("template/python.md"),
 };
 
 impl Language {
+    pub const fn library(self) -> Option<Library> {
+        self.starter().library
+    }
+
     const fn starter(self) -> Starter {
         match self {
             Self::Rust => RUST,
@@ -176,7 +181,7 @@ pub(super) fn files(partner: &str, language: Language, parts: Parts) -> anyhow::
             add(&format!("{}/{name}", part.name()), &text.replace("@PART@", part.name()));
         }
     }
-    if let Some((name, text)) = starter.library.filter(|_| own.contains(&World::Builder)) {
+    if let Some(Library { name, text, .. }) = starter.library.filter(|_| own.contains(&World::Builder)) {
         add(&format!("builder/{name}"), text);
     }
     if language == Language::Rust {
@@ -247,7 +252,7 @@ fn readme(language: Language, own: &[World]) -> String {
             }
         };
         rows += &format!("| `{}` | {what} |\n", source(language, *part));
-        if let Some((name, _)) = language.starter().library.filter(|_| *part == World::Builder) {
+        if let Some(Library { name, .. }) = language.library().filter(|_| *part == World::Builder) {
             rows += &format!("| `builder/{name}` | Waybill's library for rows, exact decimals and text output |\n");
         }
     }

@@ -3,9 +3,10 @@
 
 use std::process::Output;
 
+use anyhow::Context as _;
 use serde_json::Value;
 use waybill_tests::bundle_directory::{Tool, fault, list, wrong};
-use waybill_tests::{BundleDirectory, CommandOutput};
+use waybill_tests::{BundleDirectory, CommandOutput, repository};
 
 use super::npm_packages::{add_probe, check_probe};
 use super::onboarded::delivers;
@@ -239,6 +240,29 @@ fn new_destination_api_and_reader_plugins_pass_in_the_interpreted_languages() ->
         passes(language, "api")?;
         passes(language, "answers")?;
     }
+    Ok(())
+}
+
+#[test]
+#[ignore = "it takes a minute to build and compile; `make examples` runs it"]
+fn the_guides_steps_for_a_signing_plugin_give_a_bundle_that_passes() -> anyhow::Result<()> {
+    let guide = std::fs::read_to_string(repository().join("docs/guides/partners/https.md"))?;
+    let (_, section) = guide.split_once("## Signed requests").context("no such section")?;
+    let block = |language: &str| section.split(&format!("```{language}\n")).nth(1)?.split("```").next();
+    let bundle = BundleDirectory::empty()?;
+    bundle.author("new", &["--language", "javascript", "--part", "api"])?;
+    let read = |file: &str| anyhow::Ok(String::from_utf8(bundle.read(file)?)?);
+    bundle.write("destination/destination.js", block("js").context("no plugin")?)?;
+    let manifest = read("partner.toml")?.replace("[destination]\n", "[destination]\nbuiltin = \"https\"\n");
+    let (kept, _) = manifest.split_once("[api.stage.create]").context("no first route")?;
+    bundle.write("partner.toml", &format!("{kept}{}", block("toml").context("no routes")?))?;
+    let mut case: toml::Table = read("tests/contacts.toml")?.parse()?;
+    case.remove("replies").context("no replies")?;
+    bundle.write("tests/contacts.toml", &toml::to_string(&case)?)?;
+    CommandOutput::from(bundle.author("build", &[])?).says(0, &[]);
+    CommandOutput::from(bundle.author("test", &["--bless"])?).says(0, &[]);
+    let requests = read("tests/golden/contacts.requests")?;
+    assert!(requests.to_lowercase().contains("x-signature: "), "{requests}");
     Ok(())
 }
 

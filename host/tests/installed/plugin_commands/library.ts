@@ -10,11 +10,35 @@ const MISTAKES: Record<string, (row: Row, file: TextFile) => unknown> = {
   digits: (row) => row.decimal('amount').toFixed(1),
   empty: (row, file) => file.writeRow(row, ''),
   operator: (row) => Number(row.decimal('amount')),
+  inexact: (row) => row.float('id'),
+  negative: (row) => row.decimal('amount').times(1000).toFixed(-1),
+  cut: (row, file) => file.writeRow(row, row.text('name', '-').slice(0, 6)),
+  encoding: () => {},
   skipped: () => {},
 };
 
+const ENCODED = {
+  'ISO-8859-1': 'ë\u0080',
+  'iso-8859-2': 'Ł',
+  'iso-8859-9': 'ğ',
+  'iso-8859-15': '€',
+  'windows-1252': 'a€b',
+  cp437: '¥',
+  cp850: 'ø',
+};
+
+function writeEncodings(job: Job, output: File): Built {
+  for (const [encoding, text] of Object.entries(ENCODED)) {
+    const file = new TextFile(job, output, encoding);
+    file.write(text);
+    file.finish();
+  }
+  return { rows: 0n };
+}
+
 export function useLibrary(job: Job, output: File): Built {
-  const file = new TextFile(job, output);
+  if (job.deliveryKey === 'library-encodings') return writeEncodings(job, output);
+  const file = new TextFile(job, output, job.deliveryKey === 'library-encoding' ? 'ascii' : 'utf-8');
   const mistake = MISTAKES[job.deliveryKey.replace('library-', '')];
   // These are more queries than may be open at a time.
   for (let turn = 0; turn < 40; turn += 1) Array.from(rows(job, 'contacts'));

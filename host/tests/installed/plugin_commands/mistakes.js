@@ -14,6 +14,9 @@ class Careful {
 const PROBES = {
   top: (output) => output.write(bytes(`${ACCOUNT} ${LOADED.getFullYear()}\n${ID}`)),
   large: (output) => output.write(new Uint8Array(5_000_001).fill(120)),
+  huge(output) {
+    for (let turn = 0; turn < 1600; turn += 1) output.write(new Uint8Array(65_536).fill(120));
+  },
   text(output) {
     try {
       output.write('text');
@@ -58,6 +61,8 @@ export const declare = () => undefined;
 export function check() {}
 
 export async function build(job, output) {
+  if (job.deliveryKey === 'nothing') return;
+  if (job.deliveryKey === 'uncalled') return build;
   await PROBES[job.deliveryKey](output);
   return { rows: 0n };
 }

@@ -21,6 +21,12 @@ class WitWorld:
         pass
 
     def build(self, job, output):
+        if job.delivery_key in ("nothing", "uncalled"):
+            return {"nothing": None, "uncalled": self.build}[job.delivery_key]
+        if job.delivery_key == "huge":
+            for _ in range(1600):
+                output.write(b"x" * 65_536)
+            return Built(0)
         top = f"first {LOADED.year}\n{ID}\n{GENERATOR.random()}".encode()
         with contextlib.suppress(Exception):
             output.write({"top": top, "large": b"x" * 5_000_001, "text": "text"}[job.delivery_key])

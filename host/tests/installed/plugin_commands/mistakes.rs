@@ -19,6 +19,16 @@ fn file_of(bundle: &BundleDirectory, key: &str) -> anyhow::Result<String> {
     Ok(String::from_utf8(bundle.read("tests/golden/probe")?)?)
 }
 
+/// The probe writes 100 MiB.
+fn writes_more_than_its_memory(bundle: &BundleDirectory) -> anyhow::Result<()> {
+    let manifest = String::from_utf8(bundle.read("partner.toml")?)?;
+    let limited = format!("part = 'builder'\n{manifest}\n[limits]\nmemory_mib = 64\n");
+    bundle.write("partner.toml", &limited)?;
+    bundle.write("tests/contacts.toml", "key = 'huge'\nrepeatable = false")?;
+    run(bundle, "test", &["--fault", "plain"])?.says(0, &[]);
+    bundle.write("partner.toml", &manifest)
+}
+
 /// Builds a bundle with these files, and checks what holds in every language. `shared` is its input from outside.
 fn checked(language: &str, files: &[(&str, &str)], shared: &str) -> anyhow::Result<BundleDirectory> {
     let bundle = BundleDirectory::empty()?;
@@ -30,7 +40,10 @@ fn checked(language: &str, files: &[(&str, &str)], shared: &str) -> anyhow::Resu
     assert!(one.starts_with("first 2020\n"), "{one}");
     assert!(one.lines().zip(other.lines()).skip(1).all(|(one, other)| one != other), "{one}\n{other}");
     assert_eq!(file_of(&bundle, "large")?.len(), 5_000_001);
-    run(&bundle, "build", &[])?.says(0, &["Unchanged"]);
+    writes_more_than_its_memory(&bundle)?;
+    probe(&bundle, "nothing")?.says(4, &["build returned nothing: it must return file.finish()"]);
+    probe(&bundle, "uncalled")?.says(4, &["build returned no number of rows"]);
+    run(&bundle, "build", &[])?.says(0, &["Unchanged"]).omits(&["is the library of"]);
     bundle.write(shared, "{{ broken")?;
     probe(&bundle, "text")?.says(4, &["output.write takes bytes", &format!("{shared} is newer than builder.wasm")]);
     run(&bundle, "build", &[])?.says(4, &["Refused"]);
@@ -43,7 +56,7 @@ fn no_mistake_in_javascript_gives_a_wrong_file() -> anyhow::Result<()> {
     let shared = "../shared/bank.js";
     let files = [("builder/builder.js", include_str!("mistakes.js")), (shared, "export const ACCOUNT = 'first';")];
     let bundle = checked("javascript", &files, shared)?;
-    probe(&bundle, "unhandled")?.says(4, &["TypeError", "builder.js:24"]);
+    probe(&bundle, "unhandled")?.says(4, &["TypeError", "builder.js:27"]);
     probe(&bundle, "late")?.says(4, &["after build had returned"]);
     assert_eq!(file_of(&bundle, "handled")?, "ä1");
     assert_eq!(file_of(&bundle, "polyfill")?, "went on");

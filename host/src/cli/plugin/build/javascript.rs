@@ -23,11 +23,12 @@ const COMPILER: &str = "node_modules/@bytecodealliance/componentize-js";
 const LOCK: &str = include_str!("../../../../../plugins/javascript/package-lock.json");
 
 /// What the directory of a build starts with.
-const FILES: [(&str, &str); 12] = [
+const FILES: [(&str, &str); 13] = [
     ("async-functions.js", include_str!("javascript/async-functions.js")),
     ("promises.js", include_str!("javascript/promises.js")),
     ("package.json", include_str!("../../../../../plugins/javascript/package.json")),
     ("package-lock.json", LOCK),
+    ("bindings.js", include_str!("javascript/bindings.js")),
     ("build.js", include_str!("javascript/build.js")),
     ("bundle.js", include_str!("javascript/bundle.js")),
     ("compiler.js", include_str!("javascript/compiler.js")),

@@ -4,6 +4,7 @@
 //! name other files. The compiler starts from `python/entry.py`, which packs them into the component together with the
 //! standard library.
 
+mod leak;
 mod requirements;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +27,7 @@ const GUARDS: &str = include_str!("python/waybill_guards.py");
 const DEFAULTS: &str = include_str!("python/waybill_defaults.py");
 const ENTRY: &str = include_str!("python/entry.py");
 /// What a component depends on, apart from its sources.
-pub(super) const OPTIONS: [&str; 4] = [COMPILER, ENTRY, GUARDS, DEFAULTS];
+pub(super) const OPTIONS: [&str; 5] = [COMPILER, ENTRY, GUARDS, DEFAULTS, include_str!("python/leak.rs")];
 const ENTRY_MODULE: &str = "waybill_entry";
 const PIP_INSTALL: [&str; 5] = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check"];
 
@@ -48,7 +49,8 @@ pub(super) async fn build(
     let text = std::fs::read(&file).and_then(waybill_rules::text::from_file);
     let requirements = Requirements::parse(&text.with_context(|| format!("{} cannot be read", file.display()))?);
     let work = tempfile::tempdir().context("no temporary directory can be created")?;
-    let environment = compiler(steps, tools, work.path(), requirements.compiler.as_deref()).await?;
+    let another_compiler = requirements.compiler.as_deref().filter(|pinned| !is_our_compiler(pinned));
+    let environment = compiler(steps, tools, work.path(), another_compiler).await?;
     let python = environment.join("bin/python");
 
     let (packages, entry) = (work.path().join("packages"), work.path().join("entry"));
@@ -93,10 +95,19 @@ pub(super) async fn build(
     for directory in [Path::new("."), &packages, &entry] {
         componentize.arg("--python-path").arg(directory);
     }
-    match steps.run(&format!("building the {} from Python", part.noun()), &mut componentize).await? {
-        None => Ok(local_paths(&sources)),
-        Some(said) => Err(BuildFault::Sources { what: format!("{}/{0}.py does not build", part.name()), said }),
+    if let Some(said) = steps.run(&format!("building the {} from Python", part.noun()), &mut componentize).await? {
+        return Err(BuildFault::Sources { what: format!("{}/{0}.py does not build", part.name()), said });
     }
+    if another_compiler.is_none() {
+        let built = std::fs::read(into).with_context(|| format!("{} cannot be read", into.display()))?;
+        let corrected = leak::corrected(&built).context("the compiler's component has an unexpected form")?;
+        std::fs::write(into, corrected).with_context(|| format!("{} cannot be written", into.display()))?;
+    }
+    Ok(local_paths(&sources))
+}
+
+fn is_our_compiler(requirement: &str) -> bool {
+    Requirements::parse(COMPILER).compiler.as_deref() == Some(requirement)
 }
 
 async fn check_python() -> Result<(), BuildFault> {
@@ -123,8 +134,7 @@ async fn check_python() -> Result<(), BuildFault> {
 
 /// The virtual environment with the compiler. A version that the author has `pinned` replaces ours.
 async fn compiler(steps: &Steps, tools: &Path, work: &Path, pinned: Option<&str>) -> Result<PathBuf, BuildFault> {
-    let ours = Requirements::parse(COMPILER).compiler;
-    let lock = written(work, "compiler.txt", pinned.filter(|_| pinned != ours.as_deref()).unwrap_or(COMPILER))?;
+    let lock = written(work, "compiler.txt", pinned.unwrap_or(COMPILER))?;
     let directory = tools::ready(tools, "python", &lock, async |directory| {
         let what = "installing the Python compiler (only once)";
         let environment = directory.join("venv");

@@ -31,7 +31,7 @@ function readInterface() {
 /** The module that the compiler gets. It loads the runtime first, and wraps the plugin's exports. */
 function main(exports) {
   const wrapped = exports.map(
-    (name, at) => `const e${at} = exported(functionOf(plugin, '${name}'));\nexport { e${at} as ${name} };\n`,
+    (name, at) => `const e${at} = exported('${name}', functionOf(plugin, '${name}'));\nexport { e${at} as ${name} };\n`,
   );
   const imports = "import { checkTopLevel, exported } from './runtime.js';\nimport * as plugin from './plugin.js';";
   return `${imports}\nimport { functionOf } from './defaults.js';\ncheckTopLevel();\n${wrapped.join('')}`;

@@ -1,20 +1,23 @@
-// Loads ComponentizeJS so that it takes a fraction of its usual time. What it builds stays the same.
+// Loads ComponentizeJS so that it takes a fraction of its usual time, and generates corrected bindings.
 
 import { createHash, randomUUID } from 'node:crypto';
 import { readdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { deserialize, serialize } from 'node:v8';
+import { corrected } from './bindings.js';
 
 /** Only the pages that a tool writes to take real memory. */
 const HEAP_BYTES = 512 << 20;
 
 export async function loadCompiler({ compiler, tools, wit, part }) {
   const load = (file) => import(pathToFileURL(join(compiler, file)));
-  // Both shortcuts rely on the insides of the version that we have tested.
+  // These changes rely on the insides of the version that we have tested.
   if (compiler.startsWith(tools)) {
     reserveHeaps();
-    keepBindings((await load('lib/spidermonkey-embedding-splicer.js')).splicer, { tools, wit, part });
+    const { splicer } = await load('lib/spidermonkey-embedding-splicer.js');
+    keepBindings(splicer, { tools, wit, part });
+    correctBindings(splicer);
   }
   return (await load('src/componentize.js')).componentize;
 }
@@ -48,6 +51,14 @@ function keepBindings(splicer, { tools, wit, part }) {
       keep(kept, serialize(spliced));
       return spliced;
     }
+  };
+}
+
+function correctBindings(splicer) {
+  const { spliceBindings } = splicer;
+  splicer.spliceBindings = (...values) => {
+    const spliced = spliceBindings(...values);
+    return { ...spliced, jsBindings: corrected(spliced.jsBindings) };
   };
 }
 

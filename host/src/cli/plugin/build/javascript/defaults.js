@@ -13,6 +13,17 @@ export const DEFAULTS = {
 /** A plugin that signs the requests of the built-in `https` plugin leaves out both of these. */
 const SENDING = ['finalName', 'deliver'];
 
+/** The functions that must return something, and what that is. */
+const RESULTS = {
+  build: 'file.finish(), or { rows } with the number of rows',
+  finalName: "the file's name",
+  baseline: 'a listing',
+  observe: 'an observation',
+  sign: 'a list of headers',
+  meanings: 'a list of meanings',
+  readAnswer: "'answer' or 'other'",
+};
+
 function onlySigns() {
   throw new Error('this plugin only signs requests; add builtin = "https" under [destination]');
 }
@@ -26,6 +37,16 @@ export function functionOf(plugin, name) {
     const result = plugin.deliver(...values);
     return result?.then ? result.then(receipt) : receipt(result);
   };
+}
+
+/** Throws if a function has forgotten its result. The bindings would only complain about a variable of their own. */
+export function checkResult(name, result) {
+  if (!(name in RESULTS)) return;
+  const refuse = (what) => {
+    throw new TypeError(`${name} returned ${what}: it must return ${RESULTS[name]}`);
+  };
+  if (result === undefined || result === null) refuse('nothing');
+  if (name === 'build' && ['undefined', 'function'].includes(typeof result.rows)) refuse('no number of rows');
 }
 
 /** The names of the functions that the host calls in a plugin of this part. `wit` is the text of the interface. */

@@ -2,6 +2,7 @@
 // fail that would silently give a wrong result.
 
 import { write as log } from 'waybill:partner/log@VERSION';
+import { checkResult } from './defaults.js';
 import { advice, frames, TOO_EARLY } from './exceptions.js';
 import places from './lines.js';
 import { finishPromises, hasUsedPromises, NativePromise } from './promises.js';
@@ -22,15 +23,16 @@ export function checkTopLevel() {
 }
 
 /** Wraps an exported function. */
-export function exported(value) {
+export function exported(name, value) {
   if (typeof value !== 'function') return value;
   return (...values) => {
     [called, hasReturned] = [true, false];
     if (typeof values[1]?.write === 'function') checkWrites(values[1]);
     try {
       const result = value(...values);
-      if (isPromise(result) || hasUsedPromises()) return finished(result);
+      if (isPromise(result) || hasUsedPromises()) return finished(name, result);
       if (mistake) throw mistake;
+      checkResult(name, result);
       return result;
     } catch (thrown) {
       return logged(thrown);
@@ -40,12 +42,13 @@ export function exported(value) {
 
 const isPromise = (value) => typeof value?.then === 'function';
 
-async function finished(returned) {
+async function finished(name, returned) {
   try {
     const result = isPromise(returned) ? await returned : returned;
     hasReturned = true;
     await finishPromises();
     if (mistake) throw mistake;
+    checkResult(name, result);
     return result;
   } catch (thrown) {
     return logged(thrown);

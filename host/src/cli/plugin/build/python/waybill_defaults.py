@@ -1,4 +1,4 @@
-"""Adds the optional functions that a plugin has left out, and lets `deliver` return nothing."""
+"""Adds the optional functions that a plugin has left out, and lets `deliver` return nothing. Others must not."""
 
 import importlib
 from collections.abc import Callable
@@ -26,6 +26,25 @@ DEFAULTS: dict[str, Callable[..., Any]] = {
     "observe": observe,
     "sign": lambda _settings, _request: [],
 }
+
+# The functions that must return something, and what that is.
+RESULTS = {
+    "build": "file.finish(), or Built(rows) with the number of rows",
+    "final_name": "the file's name",
+    "baseline": "a Listing",
+    "observe": "an Observation",
+    "sign": "a list of headers",
+    "meanings": "a list of meanings",
+    "read_answer": "a FileKind",
+}
+
+
+def check_result(name: str, result: object) -> None:
+    """Raises if a function has forgotten its result. The bindings would crash without naming the function."""
+    if name in RESULTS and result is None:
+        raise TypeError(f"{name} returned nothing: it must return {RESULTS[name]}")
+    if name == "build" and not hasattr(getattr(result, "rows", None), "__index__"):
+        raise TypeError(f"{name} returned no number of rows: it must return {RESULTS[name]}")
 
 
 def only_signs(*_arguments: object) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from types import FrameType, ModuleType
 from typing import Any
 
-from waybill_defaults import plugin_of
+from waybill_defaults import check_result, plugin_of
 
 # The most bytes that every host takes in one write.
 CHUNK_BYTES = 1 << 20
@@ -50,6 +50,7 @@ def load(module: str, sources: str) -> type:
             result = getattr(current, name)(*arguments)
             if mistakes:
                 raise mistakes[0]
+            check_result(name, result)
             return result
 
         return call
