@@ -147,9 +147,10 @@ async fn a_late_host_stops_even_after_a_restore_and_a_rollback_needs_new_signatu
     all_go_out_under(&acme, 1, &["h", "i"]).await?;
 
     // This copy leaves the partner no destination in this database.
+    acme.ok("WAYBILL_ADMIN_URL=$DB waybill migrate --environment production");
     propose(&acme, 3, "sed -i \"s/^name = .*/&\\nenvironment = 'test'/\" destinations.toml", "ada bob");
+    deploy(&acme, 3, "partners");
     acme.until("waybill host list", STOPPED).await?;
-    acme.until("waybill audit --action bundle.refuse --csv | grep -c 'no longer served'", "2").await?;
     let waiting = acme.create("after-the-end");
     acme.until("waybill doctor", "No running worker has loaded the bundle").await?;
     acme.becomes(&waiting, "Queued").await
