@@ -417,7 +417,10 @@ BEGIN
          CAST(rules #>> '{rows,balance_seconds}' AS bigint) AS reach
     WHERE enabled
       AND coalesce(reach < least(3650 * 86400, (rules #>> '{rows,keep_seconds}')::bigint / 2), true)
-      AND coalesce(last_lower_bound(ledger.id, NULL) = 'watermark', reach IS NULL)
+      AND coalesce(
+          last_lower_bound(ledger.id, NULL) = 'watermark',
+          reach IS NULL AND EXISTS (SELECT FROM row_batches WHERE record_id = ledger.id AND lower_bound = 'watermark')
+      )
     UNION ALL
     SELECT DISTINCT 'source_in_doubt', keyed.id, 'ledger',
            format(

@@ -80,8 +80,8 @@ BEGIN
     IF NOT FOUND OR active.digest = host_digest THEN
         RETURN true;
     END IF;
-    -- Between signed copies, the date alone decides. A host presents no copy that is older than one which was accepted
-    -- whole, so an earlier date here means that the later copy was partly refused.
+    -- Between signed copies, the date alone decides. A host presents no copy that is older than the one in
+    -- `signed_bundles`, so it need not wait for an active version that nobody serves.
     IF host_signed_at IS NOT NULL THEN
         IF NOT EXISTS (
             SELECT FROM public.served_versions AS other
@@ -263,6 +263,15 @@ BEGIN
     WHERE destination_id = stored.destination_id AND digest = stored.digest
       AND signers IS NULL AND signed_by IS NOT NULL;
     PERFORM sync_receiver(stored, former);
+    -- The former version may have been signed with a stolen key, and its files do not change with it.
+    UPDATE kept_files
+    SET waits_because = concat_ws(' ', waits_because, format(
+        'The file was built under earlier settings, signed by %s. Refuse it unless those were right.',
+        array_to_string(former.signed_by, ', ')
+    ))
+    WHERE former.signed_by IS NOT NULL AND needs_second_person AND approved_by IS NULL
+      AND coalesce(waits_because, '') NOT LIKE '%built under earlier settings%'
+      AND job_id IN (SELECT id FROM export_jobs WHERE destination_id = stored.destination_id AND status = 'Queued');
 
     -- `destinations` keeps the rules of the highest revision, so its trigger `follow_rules` does not see the schedules
     -- of a lower one.
@@ -373,6 +382,14 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION withdraw_served_versions IS 'Records that a running host no longer serves these destinations.';
 GRANT EXECUTE ON FUNCTION withdraw_served_versions TO waybill_recovery, waybill_worker;
+
+CREATE FUNCTION audit_served_again(this_host text, of_destinations uuid[]) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    SELECT audit_version(this_host, destination, 'destination.register', 'this host serves the destination again')
+    FROM unnest(of_destinations) AS destination
+$$;
+COMMENT ON FUNCTION audit_served_again IS 'Records that a running host serves destinations that it had withdrawn.';
+GRANT EXECUTE ON FUNCTION audit_served_again TO waybill_recovery, waybill_worker;
 
 CREATE FUNCTION sync_rules() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

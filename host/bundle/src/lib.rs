@@ -21,7 +21,7 @@ pub use conflicts::{BundleIdentity, check_conflicts};
 pub use destinations::calendar::{WrittenCalendar, calendar_file_names};
 pub use destinations::list::declared_tenants;
 pub use destinations::list::{DatabaseFacts, DestinationList, parse as parse_destinations};
-pub use destinations::outline::Outline;
+pub use destinations::outline::{Outline, Section};
 pub use destinations::refused::RefusedDestination;
 pub use destinations::sharing::with_shared_table;
 pub use destinations::texts::{DestinationTexts, FOLDER as DESTINATIONS_FOLDER, destination_files};

@@ -354,6 +354,7 @@ fn refused(
 fn goes_on(state: Option<&DestinationState>, hosts: &RefusedChanges) -> String {
     match state {
         Some(state) if hosts.jobs_wait(state.id) => "; its jobs wait until this is fixed".to_owned(),
+        Some(state) if hosts.is_left_to_others(state.id) => "; hosts with a valid copy send its files".to_owned(),
         Some(state) => format!(
             "; running hosts continue with the previous version{}, but a host that starts will not serve it",
             if state.revision == 0 { String::new() } else { format!(" (revision {} in the database)", state.revision) }

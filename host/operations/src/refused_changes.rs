@@ -38,14 +38,21 @@ impl RefusedChanges {
         self.refused.contains(&destination) && !self.served.contains(&destination)
     }
 
+    /// True if the hosts that refuse the destination's bundle do not serve it, but others do.
+    pub fn is_left_to_others(&self, destination: Uuid) -> bool {
+        self.refused.contains(&destination)
+            && self.served.contains(&destination)
+            && !self.served_as_before.contains(&destination)
+    }
+
     /// It leaves out the host's reason, which can quote the settings of other tenants.
     pub fn in_words(&self, destination: Uuid) -> Option<&'static str> {
         self.refused.contains(&destination).then_some(if self.jobs_wait(destination) {
             "hosts refuse its bundle, and its jobs wait until that is fixed"
-        } else if self.served_as_before.contains(&destination) {
-            "its changed settings have an error, and files are still sent with the previous ones"
-        } else {
+        } else if self.is_left_to_others(destination) {
             "a host refuses its own copy of the bundle, and the other hosts send the files"
+        } else {
+            "its changed settings have an error, and files are still sent with the previous ones"
         })
     }
 }

@@ -105,7 +105,9 @@ fn in_short(reason: &WaitReason, conditions: &Conditions, destination: &str) -> 
         WaitReason::StartTime { left } => format!("It starts at {}.", at(conditions.now + *left)),
         WaitReason::Disabled => "Its destination is disabled.".to_owned(),
         WaitReason::NotServed => {
-            format!("The new settings for {destination} contain an error. The job waits until you fix the bundle.")
+            format!(
+                "Hosts refuse the bundle of {destination}. The job waits until you fix the bundle or its signatures."
+            )
         }
         WaitReason::NeedsAttention { why } => {
             format!("Its destination needs attention: {}", stopped(&bounded(why, QUOTED)))

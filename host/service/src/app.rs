@@ -204,7 +204,8 @@ fn summary(registry: &Registry, registered: &[BundleChange], uncompiled: &[Strin
     for bundle in uncompiled {
         let _ = writeln!(text, "  bundle {bundle} is still compiling; it will be served when ready");
     }
-    if bundles.is_empty() && uncompiled.is_empty() {
+    let has_refused = registered.iter().any(|change| matches!(change, BundleChange::Refused { .. }));
+    if bundles.is_empty() && uncompiled.is_empty() && !has_refused {
         let _ = writeln!(text, "  add a bundle there to start delivering: waybill partner add --help");
     }
     text

@@ -129,7 +129,7 @@ impl Signer {
     /// Its row in a table with those columns.
     pub fn cells(&self) -> [String; 4] {
         let listed = |bundles: &[String]| if bundles.is_empty() { "nothing".to_owned() } else { bundles.join(", ") };
-        let key = self.key.clone().unwrap_or_else(|| "all keys".to_owned());
+        let key = self.key.as_ref().map_or_else(|| "all keys".to_owned(), |key| format!("{key:.19}…"));
         [self.name.clone(), key, listed(&self.bundles), listed(&self.needed_for)]
     }
 }

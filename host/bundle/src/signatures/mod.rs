@@ -57,7 +57,7 @@ impl SignaturePolicy {
         let bytes = std::fs::File::open(&self.allowed_signers).and_then(text::bounded);
         let bytes = bytes.map_err(|error| format!("the allowed signers in {file} cannot be read ({error})"))?;
         // OpenSSH does not mind the encoding of a comment.
-        let text = text::decode(bytes.clone()).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
+        let text = text::from_file(bytes.clone()).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
         let allowed = AllowedSigners::parse(&text);
         if allowed == AllowedSigners::default() { Err(format!("{file} lists no signers")) } else { Ok(allowed) }
     }
@@ -132,11 +132,12 @@ impl SignaturePolicy {
             let copy = SignedCopy::of(&list);
             return Ok((list, Signed { signers, copy, keys, verified_at: now }));
         }
-        ignored.extend(self.damage_of(&allowed).map(|damage| format!("; {damage}")));
         let by = if signers.is_empty() { String::new() } else { format!(", by {}", signers.join(", ")) };
         let count = signers.len();
+        let first =
+            if allowed.damaged.is_empty() { "" } else { "correct the damaged line of the allowed signers, or " };
         Err(format!(
-            "it has {count} of {required} required signatures{by}{ignored}; have another person sign it with {SIGN}"
+            "it has {count} of {required} required signatures{by}{ignored}; {first}have another person review this copy, and sign it with {SIGN}"
         ))
     }
 }
@@ -157,7 +158,7 @@ fn signer_of<'a>(
     match key.verify(NAMESPACE, list.as_bytes(), &signature) {
         Ok(()) => Ok((person, key.key_data().clone())),
         Err(_) => Err(format!(
-            "has the key of {person}, but is not a valid signature of this {LIST_FILE}, so it may be left from an earlier version"
+            "has the key of {person}, but is not a valid signature of this {LIST_FILE}, so it may come from an earlier version or a separate copy"
         )),
     }
 }

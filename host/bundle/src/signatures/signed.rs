@@ -50,7 +50,7 @@ impl SignedCopy {
         (self.at <= newest.at && self.list != newest.list).then(|| {
             format!(
                 "it is dated {}, so it is not newer than the signed copy of {} that a host has accepted; deploy that \
-                 copy, or, to use these files, delete {LIST_FILE} and have the bundle signed again",
+                 copy if you trust it, or, to use these files, delete {LIST_FILE} and have the bundle signed again",
                 self.date(),
                 newest.date()
             )
@@ -75,8 +75,8 @@ impl Signed {
         let lost: Vec<_> = self.signers.iter().map(String::as_str).filter(|name| !left.contains(name)).collect();
         (left.len() < required).then(|| {
             format!(
-                "the signature of {} no longer counts, which leaves {} of {required} required signatures; have the \
-                 bundle reviewed and signed with {SIGN}",
+                "the signature of {} no longer counts, which leaves {} of {required} required signatures; have \
+                 another person review and sign it with {SIGN}, or, if the key was stolen, sign trusted files instead",
                 lost.join(" and of "),
                 left.len()
             )

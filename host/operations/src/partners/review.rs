@@ -6,13 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use serde::Serialize;
 use waybill_bundle::signatures::{self, SignaturePolicy, Signed};
-use waybill_bundle::{BundleFault, Outline, files};
+use waybill_bundle::{BundleFault, files};
 use waybill_plugin::{Destination, ExaminedBundle, PluginError};
 use waybill_rules::job::facts::Sha256;
 
-use crate::plan::lines::{self, Line};
+use super::change::Change;
 
 /// A bundle and the bytes that it was read from, so that a person is shown and signs the same files.
 pub struct BundleCopy {
@@ -21,15 +20,6 @@ pub struct BundleCopy {
     reads: files::Reads,
     files: BTreeMap<String, Vec<u8>>,
     faults: Vec<String>,
-}
-
-#[derive(Debug, Serialize)]
-pub struct Change {
-    pub file: String,
-    /// Each line begins with `- ` if it is removed, and with `+ ` if it is added.
-    pub lines: Vec<String>,
-    /// The same lines in their context. Before them, a line that begins with `@ ` has their number and destination.
-    pub diff: Vec<String>,
 }
 
 impl BundleCopy {
@@ -88,48 +78,5 @@ impl BundleCopy {
     pub fn verify(&self, policy: &SignaturePolicy, now: time::OffsetDateTime) -> Result<Signed, BundleFault> {
         let versions = self.examined.destinations.iter().map(Destination::version);
         policy.verify(&self.directory, &self.reads, versions, now)
-    }
-}
-
-impl Change {
-    fn of(file: &str, before: Option<&[u8]>, after: Option<&[u8]>) -> Self {
-        let [old, new] = [before, after].map(|bytes| bytes.map(lines_of).unwrap_or_default());
-        let [old_parts, new_parts] = [&old, &new].map(|lines| Outline::of(&lines.join("\n")));
-        let place = |line| match line {
-            Line::Removed(number, _) => (number, old_parts.part_at(number)),
-            Line::Added(number, _) | Line::Same(number, _) => (number, new_parts.part_at(number)),
-        };
-        let (mut changed, mut diff) = (Vec::new(), Vec::new());
-        for hunk in lines::hunks(&old, &new) {
-            // The context before a change stands under that change's heading, so it must not show another destination.
-            let first = hunk.iter().find(|line| line.is_changed()).map(|line| place(*line).1);
-            let mut named = None;
-            for line in hunk.iter().copied().skip_while(|line| !line.is_changed() && Some(place(*line).1) != first) {
-                let (number, part) = place(line);
-                if named.replace(part) != Some(part) {
-                    diff.push(format!("@ line {number}{}", part.map(|part| format!(", {part}")).unwrap_or_default()));
-                }
-                diff.push(line.marked());
-                changed.extend(line.is_changed().then(|| line.marked()));
-            }
-        }
-        if diff.is_empty() {
-            diff.push(
-                match (before, after) {
-                    (None, _) => "@ added, and empty",
-                    (_, None) => "@ removed; it was empty",
-                    _ => "@ only its encoding or its line ends have changed",
-                }
-                .to_owned(),
-            );
-        }
-        Self { file: file.to_owned(), lines: changed, diff }
-    }
-}
-
-fn lines_of(bytes: &[u8]) -> Vec<String> {
-    match waybill_rules::text::decode(bytes.to_vec()) {
-        Ok(text) => text.lines().map(str::to_owned).collect(),
-        Err(_) => vec![format!("(a binary file with the SHA-256 {})", signatures::digest_of(bytes))],
     }
 }

@@ -17,7 +17,15 @@ pub(crate) enum Line<'a> {
     Added(usize, &'a str),
 }
 
-impl Line<'_> {
+impl<'a> Line<'a> {
+    pub fn with_text(self, change: impl FnOnce(&'a str) -> &'a str) -> Self {
+        match self {
+            Self::Same(number, text) => Self::Same(number, change(text)),
+            Self::Removed(number, text) => Self::Removed(number, change(text)),
+            Self::Added(number, text) => Self::Added(number, change(text)),
+        }
+    }
+
     pub const fn is_changed(self) -> bool {
         !matches!(self, Self::Same(..))
     }

@@ -78,7 +78,8 @@ pub async fn plan(pool: &Pool, plugins: &Plugins, request: &PlanRequest<'_>) -> 
         }
         let change = Change { new, before: known.get(&id), old: old.get(&id) };
         let mut own = differences::describe(&change);
-        if !differences::is_older(&change, &mut own) {
+        // Under signing, a lower revision becomes active like any other change.
+        if plugins.signature_policy().is_some() || !differences::is_older(&change, &mut own) {
             runs::compare(&tried, &mut own);
             jobs::compare(&change, &tried, &mut own);
             rows::compare(&change, &tried, &mut own)?;

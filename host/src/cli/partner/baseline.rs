@@ -62,8 +62,16 @@ impl Baseline {
             ),
         };
         if !(place.join(MANIFEST_FILE).exists() && place.canonicalize().is_ok_and(|place| place != own)) {
-            let text = format!("--in-force must name another directory, with a copy of the active {MANIFEST_FILE}");
-            return if named.is_some() { Err(UsageError(text).into()) } else { Ok(whole(String::new())) };
+            if named.is_some() {
+                let text = format!(
+                    "--in-force must name another copy of this one bundle, the directory with its {MANIFEST_FILE}"
+                );
+                return Err(UsageError(text).into());
+            }
+            let copy = BundleCopy::read(bundle)?;
+            let is_active = newest.copy().is_some() && standing_of(bundle, &copy, newest, config).0;
+            let sentence = "This is the whole bundle. It is the active copy, unchanged.".to_owned();
+            return Ok(if is_active { Self { copy: None, sentence } } else { whole(String::new()) });
         }
         let copy = BundleCopy::read(place)?;
         let (is_suitable, standing) = standing_of(place, &copy, newest, config);
@@ -75,10 +83,15 @@ impl Baseline {
     }
 }
 
+/// The copy that the bundle's list describes, if the bundle has exactly those files.
+fn signed_as_it_is(place: &Path, copy: &BundleCopy) -> Option<SignedCopy> {
+    let list = FileList::parse(&FileList::read_text(place).ok()?)?;
+    (list.files == copy.digests()).then(|| SignedCopy::of(&list))
+}
+
 /// Whether nothing speaks against comparing with this copy, and the end of a sentence about it.
 fn standing_of(place: &Path, copy: &BundleCopy, newest: &Newest, config: &Config) -> (bool, String) {
-    let list = FileList::read_text(place).ok().and_then(|text| FileList::parse(&text));
-    let signed = list.filter(|list| list.files == copy.digests()).as_ref().map(SignedCopy::of);
+    let signed = signed_as_it_is(place, copy);
     let verified = config.signature_policy().map(|policy| copy.verify(&policy, waybill_telemetry::wall_clock()));
     let dated = |signed: &SignedCopy| match &verified {
         Some(Ok(found)) => format!("signed by {} and dated {}", found.signers.join(", "), signed.date()),
@@ -98,7 +111,7 @@ fn standing_of(place: &Path, copy: &BundleCopy, newest: &Newest, config: &Config
             verified.is_some(),
             format!(
                 "is {}. It may be OUTDATED, because the database was not asked ({why}). Check that `waybill partner \
-                 show` has the same date",
+                 show DESTINATION` has the same date",
                 dated(&signed)
             ),
         ),

@@ -85,7 +85,7 @@ fn summary(details: &PartnerDetails) -> String {
 fn change(status: &DestinationStatus) -> Option<String> {
     let why = status.why.as_ref().filter(|_| status.differs_from_active_version())?;
     Some(format!(
-        "A change to {} is {}: {why}",
+        "This directory's version of {} is {}: {why}",
         status.name,
         if status.is_refused() { "refused" } else { "not active" }
     ))

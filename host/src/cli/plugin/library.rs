@@ -18,6 +18,8 @@ pub(super) struct Library {
     pub name: &'static str,
     pub text: &'static str,
     language: &'static str,
+    /// The gravest error of the first library.
+    flaw: &'static str,
 }
 
 impl Library {
@@ -25,21 +27,27 @@ impl Library {
         name: "waybill.js",
         text: include_str!("../../../../plugins/libraries/waybill.js"),
         language: "javascript",
+        flaw: "It writes UTF-8 even if you give TextFile another encoding.",
     };
-    pub const PYTHON: Self =
-        Self { name: "waybill.py", text: include_str!("../../../../plugins/libraries/waybill.py"), language: "python" };
+    pub const PYTHON: Self = Self {
+        name: "waybill.py",
+        text: include_str!("../../../../plugins/libraries/waybill.py"),
+        language: "python",
+        flaw: "Its row.float rounds large integers without an error.",
+    };
 
     /// Returns a warning if the bundle's builder has an older copy of this library.
     pub fn warning(self, bundle: &Path) -> std::io::Result<Option<String>> {
-        let Self { name, text, language } = self;
+        let Self { name, text, language, flaw } = self;
         let copy = match std::fs::read(bundle.join("builder").join(name)) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             copy => copy?,
         };
         let versions = version_of(&String::from_utf8_lossy(&copy)).zip(version_of(text));
         Ok(versions.filter(|(theirs, ours)| theirs < ours).map(|(theirs, ours)| {
+            let flaw = if theirs == FIRST { format!(" {flaw}") } else { String::new() };
             format!(
-                "builder/{name} is the library of Waybill {theirs}, and lacks the corrections of {ours}. To renew it, run \
+                "builder/{name} is the library of Waybill {theirs}, and lacks the corrections of {ours}.{flaw} To renew it, run \
                  `waybill plugin new fresh --language {language}` in a temporary directory, and copy fresh/builder/{name} over it."
             )
         }))

@@ -150,9 +150,20 @@ pub async fn withdraw(pool: &Pool, host: &ServingHost, destinations: &[Uuid]) ->
          SELECT FROM withdraw_served_versions($1, $2, $3)",
         host.id,
         destinations,
-        "this host no longer has a bundle that serves the destination"
+        "this host no longer has a valid bundle for the destination; if it has refused one, see the action bundle.refuse"
     );
     run!(pool, "withdraw_served_versions", query.execute).map(drop)
+}
+
+/// Writes to the audit log that a host again serves these destinations, which it had withdrawn.
+pub async fn audit_return(pool: &Pool, host: &ServingHost, destinations: &[Uuid]) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::audit_served_again
+         SELECT FROM audit_served_again($1, $2)",
+        host.id,
+        destinations
+    );
+    run!(pool, "audit_served_again", query.execute).map(drop)
 }
 
 /// A destination whose version on this host is not the active one, or not the one recorded for this host.

@@ -82,7 +82,7 @@ async fn neither_an_error_nor_an_outdated_copy_undoes_encryption_but_an_edit_doe
     let job = acme.create("a");
     acme.tells(&job, "until you fix the bundle").await?;
     let shown = acme.run("waybill partner show acme").says(4, &["its jobs wait", "no encryption"]);
-    assert!(shown.stdout.starts_with("A change to acme is refused"), "{}", shown.stdout);
+    assert!(shown.stdout.starts_with("This directory's version of acme is refused"), "{}", shown.stdout);
     let outdated = outdated_host(&acme).await?;
     acme.tells(&job, "need encryption").await?;
     acme.edit(MANIFEST, "{key}.csv", "{key}.csv.pgp");

@@ -6,7 +6,7 @@ use waybill_tests::{Process, SftpPartner};
 use super::signed_bundles::{requiring_signatures, sign};
 use crate::database::recoveries::recover;
 
-const STOPPED: &str = "bundle acme is no longer served";
+const STOPPED: &str = "a host no longer serves bundle acme";
 
 /// Makes the signed copy `copies/vN/acme`, whose `revision` is N and whose files are called `vN-KEY.csv`.
 fn propose(acme: &SftpPartner, number: u8, edit: &str, keys: &str) {
@@ -55,7 +55,7 @@ async fn removing_a_signer_stops_a_running_bundle_but_a_bad_edit_or_a_damaged_fi
     let acme = requiring_signatures().await?;
     propose(&acme, 1, "", "ada bob");
     deploy(&acme, 1, "partners");
-    acme.ok("cp allowed_signers whole; printf '# J\\374rg\\ncarl ssh-ed25519 AAAAC3Nz\\n' >>allowed_signers");
+    acme.ok("cp allowed_signers whole; printf '# J\\374rg\\ncarl ssh-ed25519 AAAAC3Nz\\n' >>allowed_signers; sed -i '1s/^/\\xef\\xbb\\xbf/' whole");
     acme.run("waybill config check").says(0, &["warning:", "line 5 must have a name"]);
     let host = acme.host().await?;
     acme.until("waybill status", "has a line that is ignored").await?.says(4, &[]);
@@ -97,6 +97,7 @@ async fn removing_a_signer_stops_a_running_bundle_but_a_bad_edit_or_a_damaged_fi
     propose(&acme, 2, "", "laptop eve");
     deploy(&acme, 2, "partners");
     acme.becomes(&waiting, "Completed").await?;
+    acme.until("waybill audit --target acme", "serves the destination again").await?;
     assert_eq!(["v1-waiting", "v2-waiting"].map(|key| acme.publishes(key)), [0, 1]);
     hosts_refuse_nothing(&acme).await
 }
@@ -129,11 +130,22 @@ async fn a_late_host_stops_even_after_a_restore_and_a_rollback_needs_new_signatu
     acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql");
     let late = acme.start("WAYBILL_PARTNERS=late exec waybill serve")?;
     late.logs("the bundle is served").await?;
+    acme.ok("pg_dump --clean $DB >dump.sql");
     let host = acme.serve(&["acme"]).await?;
     late.logs(STOPPED).await?;
     recover(&acme);
     all_go_out_under(&acme, 2, &["e", "f", "g"]).await?;
     acme.until("waybill partner show acme", "the other hosts send the files").await?;
+    acme.run("WAYBILL_PARTNERS=late waybill partner show acme").omits(&["continue with the previous version"]);
+
+    // Running hosts tell a restored database again which copy is the newest, and which they have given up.
+    acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql");
+    becomes_active(&acme, 2).await?;
+    let serving =
+        "psql $DB -Atc \"SELECT count(*) || ' outdated' FROM served_versions AS served JOIN destination_versions
+                       USING (destination_id, digest) WHERE revision = 1 AND is_still_served(served)\"";
+    acme.until(serving, "0 outdated").await?;
+    recover(&acme);
 
     // Going back takes new signatures, and then the lower revision is no obstacle.
     deploy(&acme, 1, "partners");
@@ -181,7 +193,7 @@ async fn signers_see_one_deleted_line_under_its_destination_and_a_warning_about_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_copy_that_is_partly_refused_does_not_outdate_the_one_before_it() -> anyhow::Result<()> {
+async fn a_copy_with_one_refused_destination_changes_nothing_and_outdates_no_other() -> anyhow::Result<()> {
     let acme = requiring_signatures().await?;
     propose(&acme, 1, "", "ada bob");
     deploy(&acme, 1, "partners");
@@ -192,13 +204,27 @@ async fn a_copy_that_is_partly_refused_does_not_outdate_the_one_before_it() -> a
     let namesake = "sed \"s/^id = .*/id = '00000000-0000-4000-8000-000000000002'/; s/^name = .*/name = 'other'/\"";
     propose(&acme, 2, &format!("{namesake} ../../v1/acme/destinations.toml >>destinations.toml"), "ada bob");
     deploy(&acme, 2, "partners");
-    host.logs("already has a destination named").await?;
-    all_go_out_under(&acme, 2, &["a"]).await?;
+    host.logs("a signed change takes effect only as a whole").await?;
+    all_go_out_under(&acme, 1, &["a"]).await?;
     acme.run("waybill partner sign copies/v1/acme --dry-run").says(0, &["whole bundle", "NOT the active copy"]);
 
     deploy(&acme, 1, "partners");
-    becomes_active(&acme, 1).await?;
+    hosts_refuse_nothing(&acme).await?;
     all_go_out_under(&acme, 1, &["b"]).await?;
+
+    // An approver learns that a waiting file comes from settings that have been replaced.
+    propose(&acme, 3, "sed -i 's/^scope = .*/&\\napproval = true/' destinations.toml", "ada bob");
+    deploy(&acme, 3, "partners");
+    becomes_active(&acme, 3).await?;
+    let job = acme.create("c");
+    acme.tells(&job, "a second person").await?.omits(&["earlier settings"]);
+    acme.ok("mkdir proposed; cp -a partners/other copies/v1/acme proposed");
+    acme.run("waybill config plan proposed").says(4, &["is not newer"]);
+    acme.ok("rm proposed/acme/signed-files.txt; for key in ada bob; do waybill partner sign proposed/acme --key $key --yes; done");
+    acme.run("waybill config plan proposed").says(0, &["rules.approval: true"]);
+    propose(&acme, 4, "", "ada bob");
+    deploy(&acme, 4, "partners");
+    acme.tells(&job, "built under earlier settings, signed by ada@example.com, bob@example.com").await?;
     acme.run("waybill partner add more --bundle acme --to . --no-check").says(0, &["waybill partner sign"]);
     Ok(())
 }

@@ -106,8 +106,8 @@ impl Registrar {
         candidates: &[Candidate],
     ) -> Result<Result<JoinOutcomes, Vec<Refusal>>, RegistrarError> {
         let objection = |(index, one): (usize, &Candidate)| {
-            let fault = BundleFault::OnRecord { what: state.signing.objection(&one.bundle)? };
-            Some(Refusal { index, destination: None, fault })
+            let what = state.signing.objection(&one.bundle).or_else(|| state.signing.incompleteness(&one.bundle))?;
+            Some(Refusal { index, destination: None, fault: BundleFault::OnRecord { what } })
         };
         let objections: Vec<_> = candidates.iter().enumerate().filter_map(objection).collect();
         if !objections.is_empty() {

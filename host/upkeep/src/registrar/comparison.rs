@@ -29,6 +29,8 @@ const SCANS_BEFORE_A_WARNING: u32 = 3;
 pub(super) struct Comparison {
     /// The destinations that were served at the last comparison.
     served: BTreeSet<Uuid>,
+    /// Those that were served earlier, and are not now.
+    withdrawn: BTreeSet<Uuid>,
     /// Since when the comparisons have succeeded without a break.
     connected_since: Option<Instant>,
     /// How each destination differs, and how many comparisons in a row have found that.
@@ -47,9 +49,16 @@ impl Registrar {
             .flat_map(|bundle| bundle.destinations.iter().map(|one| served_version(bundle, one, occasion)))
             .collect();
         let served: BTreeSet<Uuid> = all.iter().map(|version| version.destination_id).collect();
-        let withdrawn: Vec<Uuid> = known.served.difference(&served).copied().collect();
+        known.withdrawn.extend(known.served.difference(&served));
+        // This is repeated at every comparison, because a restore can bring the host's earlier records back.
+        let withdrawn: Vec<Uuid> = known.withdrawn.difference(&served).copied().collect();
         if !withdrawn.is_empty() {
             versions::withdraw(&self.pool, &host, &withdrawn).await?;
+        }
+        let returned: Vec<Uuid> = known.withdrawn.intersection(&served).copied().collect();
+        if !returned.is_empty() {
+            versions::audit_return(&self.pool, &host, &returned).await?;
+            known.withdrawn.retain(|id| !served.contains(id));
         }
         let served_before = std::mem::replace(&mut known.served, served);
         if all.is_empty() {

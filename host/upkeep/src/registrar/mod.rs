@@ -260,7 +260,7 @@ impl Registrar {
             self.update_registry(state);
         }
         let has_learned = state.signing.exchange(&self.pool).await;
-        if !matches!(has_learned, Ok(false)) {
+        if !matches!(has_learned, Ok(false)) || state.stopped.values().any(Option::is_some) {
             self.update_registry(state);
         }
         has_learned?;

@@ -1,13 +1,18 @@
 //! Passes the registrar's state on: to the registry, to the host's heartbeat, and to the audit log.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::time::Instant;
 use waybill_store::hosts::{Refusals, RefusedProtection, Signer};
 use waybill_store::signed_bundles;
 
 use super::state::State;
 use super::{BundleChange, Registrar, RegistrarError, RunReport};
+
+/// An outdated copy stops at once. That is reported only after this time, because every deployment reaches one host first.
+const TIME_TO_CATCH_UP: Duration = Duration::from_secs(10);
 
 impl Registrar {
     /// Watches the reasons for which bundles or destinations are refused. The receiver is also notified when the served
@@ -47,12 +52,18 @@ impl Registrar {
     fn publish_refusals(&self, state: &mut State) {
         let mut refusals: Refusals = state.known.values().flat_map(|known| known.refusals.clone()).collect();
         refusals.extend(state.signing.fault.clone().map(|fault| (fault, Vec::new())));
-        let (mut stopped, mut news) = (BTreeSet::new(), Vec::new());
+        let (mut stopped, mut news, now) = (BTreeMap::new(), Vec::new(), Instant::now());
         for (bundle, why) in state.objections() {
-            refusals.entry(why.clone()).or_default().extend(bundle.destinations.iter().map(|one| one.id));
-            if stopped.insert(why.clone()) && !state.stopped.contains(&why) {
+            let due = stopped.entry(why.clone()).or_insert_with(|| {
+                let grace = if state.signing.outdated(bundle).is_some() { TIME_TO_CATCH_UP } else { Duration::ZERO };
+                state.stopped.get(&why).copied().unwrap_or(Some(now + grace))
+            });
+            if due.take_if(|due| *due <= now).is_some() {
                 tracing::error!(bundle = bundle.directory, "{why}");
-                news.push((bundle.directory.clone(), why));
+                news.push((bundle.directory.clone(), why.clone()));
+            }
+            if due.is_none() {
+                refusals.entry(why).or_default().extend(bundle.destinations.iter().map(|one| one.id));
             }
         }
         state.stopped = stopped;

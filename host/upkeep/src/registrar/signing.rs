@@ -51,7 +51,7 @@ impl Signing {
             (_, damage) => {
                 // The missing line may be anyone's, so such a file can add signers, but removes none.
                 self.allowed.add(read.clone().unwrap_or_default());
-                damage.map(|why| format!("{why}; until that is corrected, no signer is removed from a running bundle"))
+                damage.map(|why| format!("{why}; correct that before a host restarts. Until then, running bundles stay in service, even if you remove a signer"))
             }
         };
         if let Some(fault) = &self.fault {
@@ -107,17 +107,28 @@ impl Signing {
 
     /// Says why this copy may not be served, if that is so.
     pub fn objection(&self, bundle: &Bundle) -> Option<String> {
-        let signed = bundle.signed()?;
-        let outdated = self.newest.get(&bundle.partner).and_then(|newest| signed.copy.outdated_by(newest));
-        outdated.or_else(|| signed.shortfall(&self.allowed, self.required))
+        self.outdated(bundle).or_else(|| bundle.signed()?.shortfall(&self.allowed, self.required))
+    }
+
+    pub fn outdated(&self, bundle: &Bundle) -> Option<String> {
+        bundle.signed()?.copy.outdated_by(self.newest.get(&bundle.partner)?)
+    }
+
+    /// Says why this copy may not replace the accepted one, if a part of it is refused. Its date would not be recorded,
+    /// so the earlier copy could be brought back to undo the part that had taken effect.
+    pub fn incompleteness(&self, bundle: &Bundle) -> Option<String> {
+        let (refused, newest) = (bundle.refused.first()?, self.newest.get(&bundle.partner)?);
+        (bundle.signed()?.copy != *newest).then(|| format!("{refused}; a signed change takes effect only as a whole"))
     }
 
     /// Lists the keys that have signed these bundles. A person with several also gets an entry for all of them.
     pub fn signers(&self, bundles: &[Arc<Bundle>]) -> Vec<Signer> {
         type Bundles<'a> = (BTreeSet<&'a String>, BTreeSet<&'a String>);
         let mut found: BTreeMap<(&str, Option<String>), Bundles<'_>> = BTreeMap::new();
+        // A key that counts only because the file is damaged would not count after a restart.
+        let allowed = self.settled.as_ref().and_then(|read| read.as_ref().ok()).unwrap_or(&self.allowed);
         for bundle in bundles {
-            let signatures = bundle.signed().map(|signed| signed.counted(&self.allowed)).unwrap_or_default();
+            let signatures = bundle.signed().map(|signed| signed.counted(allowed)).unwrap_or_default();
             for (name, key) in &signatures {
                 for key in [None, Some(key)] {
                     let stays = |(other, its_key): &&(&str, String)| key.map_or(other != name, |key| its_key != key);

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_bundle::{BundleError, BundleFault, DatabaseFacts, Protection, UncheckedBundle, check_conflicts};
 use waybill_plugin::{Bundle, BundleDigests, Destination, Scanner};
@@ -20,8 +21,8 @@ pub(super) struct State {
     pub database: Arc<DatabaseFacts>,
     pub comparison: super::comparison::Comparison,
     pub signing: super::signing::Signing,
-    /// Why each copy is out of service although it was accepted, as last reported.
-    pub stopped: BTreeSet<String>,
+    /// Why each copy is out of service although it was accepted, and when that is to be reported, unless it has been.
+    pub stopped: BTreeMap<String, Option<Instant>>,
     /// The name of each refused bundle and the reason, until they are in the audit log.
     pub unaudited: Vec<(String, String)>,
     /// What the previous scan found, if there was one.
@@ -55,7 +56,10 @@ impl State {
             let why = self.signing.objection(bundle)?;
             Some((
                 bundle,
-                format!("bundle {} is no longer served, and its jobs wait for a valid copy: {why}", bundle.directory),
+                format!(
+                    "a host no longer serves bundle {}, and leaves its jobs to any host with a valid copy: {why}",
+                    bundle.directory
+                ),
             ))
         })
     }
