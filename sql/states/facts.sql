@@ -213,7 +213,7 @@ COMMENT ON FUNCTION file_facts IS
     'Returns the facts about the file or set of a delivery key, without those about the rows that it owes.';
 
 CREATE FUNCTION row_facts(tenant uuid, of_key text, has_failed boolean) RETURNS text
-LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+LANGUAGE plpgsql STABLE SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
     batch row_batches;
     owes boolean := false;

@@ -281,17 +281,22 @@ pub async fn parts(pool: &Pool, answer: Option<Uuid>, jobs: &[Uuid], most: u16) 
                FROM (SELECT part_id, count(*) AS groups FROM answer_rows
                      WHERE part_id = ANY (ARRAY(SELECT id FROM part)) AND result <> 'accepted' AND result = 'refused' AND is_group
                      GROUP BY part_id) AS counted
+           ),
+           notices AS MATERIALIZED (
+               SELECT jsonb_object_agg(part_id, notices) AS of_part
+               FROM (SELECT part_id, count(*) AS notices FROM answer_notices
+                     WHERE part_id = ANY (ARRAY(SELECT id FROM part)) GROUP BY part_id) AS counted
            )
            SELECT jsonb_build_object(
                       'answer', answer_id, 'answer_name', name, 'fetched_at', listed_at, 'part', number, 'quoted', quote, 'result', file_result,
                       'functional_group', functional_group, 'fits_other_destination', is_contested,
                       'code', file_code, 'named_rows', named_rows, 'refused_rows', refusals, 'job', job_id,
-                      'notices', (SELECT count(*) FROM answer_notices WHERE part_id = part.id),
+                      'notices', coalesce(of_part -> part.id::text, '0'),
                       'is_return', part.returned_at IS NOT NULL, 'refused_groups', coalesce(by_part -> part.id::text, '0'),
                       'delivery_key', (SELECT delivery_key FROM export_jobs WHERE id = part.job_id), 'tied_by', tied_by, 'decided_by', decided_by,
                       'fitting_keys', ARRAY(SELECT (SELECT delivery_key FROM export_jobs WHERE id = one) FROM unnest(fitting_jobs) AS one),
                       'decided_because', decided_because, 'why_untied', why_untied, 'fitting_jobs', fitting_jobs) AS "part!: Json<AnswerPart>"
-           FROM part, refused_groups
+           FROM part, refused_groups, notices
            ORDER BY (job_id IS NULL) = ($1 IS NULL), listed_at, answer_id, number"#,
         answer,
         jobs,

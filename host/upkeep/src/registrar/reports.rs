@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use waybill_store::hosts::{Refusals, RefusedProtection, Signer};
 use waybill_store::signed_bundles;
 
-use super::state::State;
+use super::state::{BundleState, State};
 use super::{BundleChange, Registrar, RegistrarError, RunReport};
 
 /// An outdated copy stops at once. That is reported only after this time, because every deployment reaches one host first.
@@ -40,7 +40,7 @@ impl Registrar {
     pub(super) fn update_refusals(&self, state: &mut State) {
         let in_service = state.in_service();
         let wanted: BTreeSet<_> = in_service.iter().flat_map(|bundle| &bundle.destinations).map(|one| one.id).collect();
-        let has_kept_all = state.known.values().flat_map(|known| known.accepted()).all(|bundle| {
+        let has_kept_all = state.known.values().flat_map(BundleState::accepted).all(|bundle| {
             bundle.destinations.iter().all(|one| wanted.contains(&one.id) == self.registry.find(one.id).is_some())
         });
         if !has_kept_all {
