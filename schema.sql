@@ -818,7 +818,10 @@ CREATE TABLE destination_versions (
     -- has activated the version.
     signed_by text[],
     -- When the list of files of the newest signed bundle with this version was created.
-    signed_at timestamp with time zone
+    signed_at timestamp with time zone,
+    -- The digest of the list of files that 0.6.0 recorded with this version. Later releases use signed_bundles.list
+    -- instead.
+    signed_list text
 );
 ALTER TABLE destination_versions ADD CONSTRAINT destination_versions_pkey PRIMARY KEY (destination_id, digest);
 CREATE UNIQUE INDEX uq_destination_versions_in_force ON destination_versions USING btree (destination_id) WHERE (in_force_since IS NOT NULL);

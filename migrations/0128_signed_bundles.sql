@@ -19,6 +19,7 @@ FROM destinations JOIN destination_versions ON destination_id = id
 WHERE signed_at IS NOT NULL
 ORDER BY partner, signed_at DESC;
 
-ALTER TABLE destination_versions DROP COLUMN signed_list;
+COMMENT ON COLUMN destination_versions.signed_list IS
+    'The digest of the list of files that 0.6.0 recorded with this version. Later releases use signed_bundles.list instead.';
 COMMENT ON COLUMN destination_versions.signed_at IS
     'When the list of files of the newest signed bundle with this version was created.';

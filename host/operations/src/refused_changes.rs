@@ -47,12 +47,12 @@ impl RefusedChanges {
 
     /// It leaves out the host's reason, which can quote the settings of other tenants.
     pub fn in_words(&self, destination: Uuid) -> Option<&'static str> {
-        self.refused.contains(&destination).then_some(if self.jobs_wait(destination) {
-            "hosts refuse its bundle, and its jobs wait until that is fixed"
-        } else if self.is_left_to_others(destination) {
-            "a host refuses its own copy of the bundle, and the other hosts send the files"
-        } else {
-            "its changed settings have an error, and files are still sent with the previous ones"
-        })
+        (self.refused.contains(&destination) && !self.is_left_to_others(destination)).then_some(
+            if self.jobs_wait(destination) {
+                "hosts refuse its bundle, and its jobs wait until that is fixed"
+            } else {
+                "its changed settings have an error, and files are still sent with the previous ones"
+            },
+        )
     }
 }

@@ -47,6 +47,7 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("destination_versions", BUT_DISPATCHER, ""),
     ("query_checks", BUT_DISPATCHER, ""),
     ("served_versions", BUT_DISPATCHER, ""),
+    ("signed_bundles", BUT_DISPATCHER, ""),
     ("small_exports", BUT_DISPATCHER, ""),
     ("member_sizes", &[Worker], ""),
     ("open_concerns", BUT_DISPATCHER, ""),

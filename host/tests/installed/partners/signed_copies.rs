@@ -135,8 +135,8 @@ async fn a_late_host_stops_even_after_a_restore_and_a_rollback_needs_new_signatu
     late.logs(STOPPED).await?;
     recover(&acme);
     all_go_out_under(&acme, 2, &["e", "f", "g"]).await?;
-    acme.until("waybill partner show acme", "the other hosts send the files").await?;
-    acme.run("WAYBILL_PARTNERS=late waybill partner show acme").omits(&["continue with the previous version"]);
+    acme.until("WAYBILL_PARTNERS=late waybill partner show acme", "hosts with a valid copy send its files").await?;
+    acme.run("waybill partner show acme").omits(&["refuse", "previous"]);
 
     // Running hosts tell a restored database again which copy is the newest, and which they have given up.
     acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql");
