@@ -339,7 +339,7 @@ impl Examination {
             AttentionKind::Bundles,
             self.hosts.iter().flat_map(|host| host.report.refused_bundles.clone()),
             "Fix what the finding names. Until then, hosts keep delivering with the version that they had loaded, \
-             unless a finding says that jobs wait. `waybill host list` shows what each host refuses.",
+             unless a finding says that jobs wait. For each host's refusals, see `waybill host list`.",
         );
         for (why, unchanged) in self.hosts.iter().flat_map(|host| &host.report.refused_destinations) {
             diagnosis.destinations.entry(why.clone()).or_default().extend(unchanged);
