@@ -2,7 +2,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help program demo test test-rest test-installed test-all quick upgrade-check check mutants-sql services plugins prepare clippy lint rustdoc deny advisories clean-services package dist dist-check package-check chart-check examples simulation ledger-simulation crash-matrix chaos fuzz mysql-check large-object-check scale-check plan-check bench bench-quick bench-api bench-edit bench-console screenshots
+.PHONY: help program demo test test-rest test-installed test-all quick upgrade-check check mutants-sql services plugins prepare clippy lint rustdoc deny advisories clean-services package dist dist-check machine-check package-check chart-check examples simulation ledger-simulation crash-matrix chaos fuzz mysql-check large-object-check scale-check plan-check bench bench-quick bench-api bench-edit bench-console screenshots
 
 # Cargo's profile for the demo, the tests and the checks of CI: dev builds quickly, and release is what users install.
 PROFILE = dev
@@ -18,7 +18,7 @@ More tests and checks: test-rest test-installed test-all upgrade-check plan-chec
 Tests that inject failures: simulation ledger-simulation crash-matrix chaos fuzz mutants-sql
 Other long checks: mysql-check large-object-check scale-check
 Benchmarks: bench bench-quick bench-api bench-edit bench-console
-Packages and releases: package dist dist-check chart-check screenshots
+Packages and releases: package dist dist-check machine-check chart-check screenshots
 Set-up: services clean-services plugins
 endef
 
@@ -81,6 +81,10 @@ dist-check: dist ## Installs each download in a new Debian root and delivers a f
 	@deploy/dist-check.sh
 
 package-check: dist-check
+
+machine-check: dist ## Tries an upgrade, the units, power cuts and Docker in a virtual machine, or only PARTS="service power". Needs root.
+	@tests/setup.sh machine-check
+	@PROFILE=$(PROFILE) deploy/machine/check.sh $(PARTS)
 
 chart-check: ## Lints the Helm chart, and validates what it renders. Needs helm or micromamba.
 	@tests/setup.sh tools
@@ -172,6 +176,7 @@ lint: clippy ## Checks formatting, lints and types in all languages, and changes
 	@cargo fmt --all --check
 	@rustfmt --check --edition 2024 plugins/examples/*/*/src/lib.rs host/src/cli/plugin/template/rust/*.rs.txt host/postgres/no-roots/src/lib.rs
 	@shellcheck .ci/run .ci/cache .cargo/*.sh tests/*.sh tests/bench/*.sh tests/released/*.sh plugins/*.sh host/console/vendor/*.sh deploy/*.sh deploy/debian/{postinst,prerm,waybill-admin}
+	@shellcheck deploy/machine/*.sh deploy/machine/guest/*.sh deploy/machine/guest/stand-ins/{make,start-postgres}
 	@promtool check rules deploy/alerts.yml
 	@promtool test rules tests/alerts.yml
 	@target/tools/python/bin/ruff check --quiet --no-cache deploy tests/bench tests/simulation tests/tools tests/servers tests/released tests/examples plugins/python/*.py plugins/examples/{workbook,workbook-answers,http-signatures} host/src/cli/plugin/build/python host/tests/installed/plugin_commands/mistakes.py

@@ -1,12 +1,14 @@
-# Untested: no container engine has run this. It uses a Linux host's network, and listens on its loopback only.
-#   POSTGRES_PASSWORD=letters-and-digits docker compose -f deploy/compose.yml up
+# It uses a Linux host's network, and listens on its loopback only. `make machine-check` runs it with stand-ins for the base images.
+# From the repository's root, with a password of your own:
+#   (umask 077; echo POSTGRES_PASSWORD=letters-and-digits >deploy/.env)
+#   docker compose -f deploy/compose.yml up --detach
 #   docker compose -f deploy/compose.yml exec waybill sh -ac '. ./logins; waybill token create me --role admin --all-tenants --as me'
 services:
   postgres:
     image: postgres:15
     environment:
       POSTGRES_DB: waybill
-      POSTGRES_PASSWORD: ${POSTGRES_PASSWORD:?choose one}
+      POSTGRES_PASSWORD: ${POSTGRES_PASSWORD:?set it in deploy/.env}
     ports: ["127.0.0.1:5432:5432"]
     volumes: ["database:/var/lib/postgresql/data"]
     restart: unless-stopped

@@ -9,6 +9,7 @@
 #   tests/setup.sh demo       only the packages that the build and the demo use
 #   tests/setup.sh dist       only what `make dist` uses, into target/tools; it needs micromamba
 #   tests/setup.sh dist-check only what `make dist-check` uses, into target/tools; it needs micromamba
+#   tests/setup.sh machine-check  only what `make machine-check` uses, into target/tools; it needs micromamba
 #   tests/setup.sh plugins    only the plugins, with the examples in JavaScript and Python, into target/plugins
 #   tests/setup.sh servers    only the servers that are Python packages, those for FTPS, nginx and Azurite, into target/servers
 #   tests/setup.sh simulation only what the benchmarks need, and the servers that are Python packages
@@ -127,6 +128,18 @@ dist_check_tools() {
     link_helm
     link_tool actionlint actionlint 1.7
     python_packages tools/sbom deploy/sbom-requirements.txt
+}
+
+machine_check_tools() {
+    command -v qemu-system-x86_64 >/dev/null || missing+=(qemu-system-x86)
+    command -v mmdebstrap >/dev/null || missing+=(mmdebstrap)
+    command -v mke2fs >/dev/null || missing+=(e2fsprogs)
+    install_missing
+    # It runs in the guest, so one on the PATH will not do. Debian 12 has only the older docker-compose, which is no plugin.
+    local programs
+    programs=$(conda_package docker-compose 2.40)
+    mkdir -p target/tools
+    ln -sfn "$programs" target/tools/docker-compose
 }
 
 install_missing() {
@@ -481,6 +494,7 @@ case "${1:-all}" in
     demo) find_missing_for_demo; install_missing ;;
     dist) dist_tools ;;
     dist-check) dist_check_tools ;;
+    machine-check) machine_check_tools ;;
     plugins) plugins ;;
     servers) servers ;;
     stores) stores ;;
@@ -496,5 +510,5 @@ case "${1:-all}" in
     stop) stop_services ;;
     clean) clean_services ;;
     schema) schema ;;
-    *) fail "unknown: $1 (core, gate, gate-packages, packages, demo, dist, dist-check, plugins, servers, tools, bench, examples, cargo-deny, nextest, newest, mysql, stores, helm, services, stop, clean, schema, or nothing for all set-up)" ;;
+    *) fail "unknown: $1 (core, gate, gate-packages, packages, demo, dist, dist-check, machine-check, plugins, servers, tools, bench, examples, cargo-deny, nextest, newest, mysql, stores, helm, services, stop, clean, schema, or nothing for all set-up)" ;;
 esac
