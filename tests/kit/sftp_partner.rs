@@ -10,7 +10,7 @@ use waybill_embedded::postgres::SUPERUSER;
 
 use crate::installation::ROWS;
 use crate::nats::NatsServer;
-use crate::sftp_server::{Action, Behaviour, Fault, Gate, When};
+use crate::sftp_server::{Action, Behaviour, Event, Fault, Gate, When};
 use crate::switchover::Pair;
 use crate::{CommandOutput, Database, Installation, Process, Reach, SftpServer, failover, wait};
 
@@ -41,6 +41,11 @@ watcher = { every_seconds = 1, checks_every_seconds = 20, quiet_seconds = 1 }
 /// A server that a host takes for OpenSSH, and so sends several requests at once.
 pub fn like_openssh() -> Behaviour {
     Behaviour { extensions: [("lsetstat@openssh.com".to_owned(), "1".to_owned())].into(), ..Behaviour::default() }
+}
+
+/// True for the three requests that flush the simulated server's root folder after a publish.
+pub fn flushes_folder(event: &Event<'_>) -> bool {
+    event.path == "/" && [Action::Open, Action::Fsync, Action::Close].contains(&event.action)
 }
 
 /// A migrated [`Installation`] with the partner `acme`, whose in-process server can hold, refuse or collect at a chosen

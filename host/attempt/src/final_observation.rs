@@ -62,6 +62,10 @@ pub(super) async fn observe(
         Some(Ok(fresh)) => fresh,
         Some(Err(why)) => return nothing_known(names, there_before, why),
     };
+    // The lost session may have published the file without flushing its name.
+    if !same_session && sending.publish.is_some() {
+        session.flush_folder_of(&names.final_name).await;
+    }
     let shown = read_back.shown.filter(|_| same_session);
     let is_linked = shown.is_some();
     let (mut final_name, was_read) = match shown {

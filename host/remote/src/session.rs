@@ -159,6 +159,12 @@ impl Session {
         self.transport.rename(from, to).await
     }
 
+    /// Asks the server to write the folder of a published name to disk, where it can.
+    #[doc(hidden)]
+    pub async fn flush_folder_of(&self, name: &str) {
+        self.transport.flush_folder_of(name).await;
+    }
+
     /// Gives a file a second name, which must be free. Some servers confirm the link without creating it.
     pub async fn hardlink(&self, from: &str, to: &str) -> Result<(), RemoteError> {
         self.transport.hardlink(from, to).await

@@ -324,6 +324,10 @@ impl Inner {
         let answer = recorded_reply(&requested);
         if let Some(answer) = &answer {
             self.outcome().publish = Some((form, answer.clone()));
+            // The recorded reply can prove the delivery, so the new name must be on the server's disk first.
+            if requested.is_ok() {
+                session.flush_folder_of(&names.final_name).await;
+            }
             self.parts.journal.published(form, answer).await;
             info!(?form, ?answer, attempt = %names.attempt, "the publish was answered");
         }

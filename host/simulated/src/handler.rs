@@ -124,6 +124,8 @@ impl Handler {
                 }
                 file
             }
+            // OpenSSH opens a folder for reading too, which is how it can be flushed.
+            Err(No::IsDirectory) if !mode.write && !mode.create => Arc::default(),
             Err(No::Missing) if mode.create => files.create(path).map_err(refused)?,
             Err(no) => return Err(refused(no)),
         };

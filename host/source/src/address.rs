@@ -5,7 +5,7 @@ use crate::{Database, SourceError};
 pub(crate) fn url(query: &str, database: &Database) -> Result<String, SourceError> {
     let url = match database {
         Database::Url(url) => Ok(url.clone()),
-        Database::UrlFile(path) => std::fs::File::open(path)
+        Database::UrlFile(path) => waybill_systemd::open_as_service(path)
             .and_then(waybill_rules::text::bounded)
             .and_then(waybill_rules::text::from_file)
             .map_err(|error| format!("the file {} cannot be read: {error}", path.display())),

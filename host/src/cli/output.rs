@@ -128,7 +128,7 @@ impl Output {
         } else {
             for_people(&format!("error: {}", causes.join(": ")))
         };
-        let _ = writeln!(std::io::stderr().lock(), "{text}");
+        let _ = writeln!(std::io::stderr().lock(), "{}", waybill_systemd::with_priority(tracing::Level::ERROR, text));
     }
 }
 

@@ -66,6 +66,10 @@ pub(super) async fn run(config: Config, options: Options, output: Output) -> any
     // People take the link as the sign that they can send, so it is printed only after all bundles have been compiled.
     let compilation = if link.is_some() { host.compilation().await } else { None };
     output.say(host.summary().trim_end())?;
+    // This does not wait for bundles that are still compiling, so that no number of plugins makes the start time out.
+    if let Err(error) = waybill_systemd::report_ready() {
+        tracing::warn!(%error, "systemd could not be told that this host is ready; check NOTIFY_SOCKET");
+    }
     let announcement = tokio::spawn(async move {
         if let Some(compilation) = compilation {
             output.say("the sign-in link follows when compiling has finished")?;

@@ -4,7 +4,9 @@ use std::io::{self, IsTerminal as _};
 use std::sync::OnceLock;
 
 use serde_json::Value;
+use tracing::{Level, Metadata};
 use tracing_subscriber::filter::ParseError;
+use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{EnvFilter, reload};
 use waybill_rules::shown;
@@ -63,7 +65,8 @@ pub fn start(format: LogFormat, filter: &str) {
     };
     let (filter, handle) = reload::Layer::new(filter);
     let colours = std::io::stderr().is_terminal();
-    let lines = tracing_subscriber::fmt::layer().with_ansi(colours).with_writer(move || LogWriter(format));
+    let lines =
+        tracing_subscriber::fmt::layer().with_ansi(colours).with_writer(LogWriter { format, level: Level::INFO });
     let lines = match format {
         LogFormat::Text => lines.boxed(),
         LogFormat::Json => lines.json().flatten_event(true).boxed(),
@@ -100,12 +103,28 @@ pub fn error_chain(error: &dyn std::error::Error) -> String {
 }
 
 /// Sanitises each entry with `waybill_rules::shown` and writes it to standard error. Each write is one whole entry.
-struct LogWriter(LogFormat);
+#[derive(Clone, Copy)]
+struct LogWriter {
+    format: LogFormat,
+    level: Level,
+}
+
+impl MakeWriter<'_> for LogWriter {
+    type Writer = Self;
+
+    fn make_writer(&self) -> Self {
+        *self
+    }
+
+    fn make_writer_for(&self, entry: &Metadata<'_>) -> Self {
+        Self { level: *entry.level(), ..*self }
+    }
+}
 
 impl io::Write for LogWriter {
     fn write(&mut self, entry: &[u8]) -> io::Result<usize> {
-        io::stderr()
-            .write_all(sanitised(self.0, &crate::masking::masked(&String::from_utf8_lossy(entry))).as_bytes())?;
+        let text = sanitised(self.format, &crate::masking::masked(&String::from_utf8_lossy(entry)));
+        io::stderr().write_all(waybill_systemd::with_priority(self.level, text).as_bytes())?;
         Ok(entry.len())
     }
 

@@ -11,7 +11,7 @@ use waybill_rules::job::evidence::{Acknowledged, Evidence, Receipt};
 use waybill_rules::job::facts::Found;
 use waybill_rules::job::on_record::{AttemptOnRecord, Recorded};
 use waybill_rules::job::status::Status;
-use waybill_rules::job::verdict::{Acceptance, GONE_EARLY, contradiction};
+use waybill_rules::job::verdict::{Acceptance, GONE_EARLY, PUBLISH_UNDONE, contradiction};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Contradiction {
@@ -47,15 +47,25 @@ pub(super) fn against_record(
     let against = |evidence: &[Evidence], observation: Receipt| {
         let attempt = AttemptOnRecord { evidence: without_acknowledgments(evidence), ..attempt.clone() };
         let facts = facts_after_look(&attempt, recorded, &observation, others, looked_for)?;
-        let gone = observation.look.is_some_and(|look| look.found == Found::Absent);
+        let gone = observation.look.as_ref().is_some_and(|look| look.found == Found::Absent);
         let unexplained = attempt.weighed == 0 && facts.acceptance == Acceptance::None;
-        let why =
-            contradiction(completed, &facts)
-                .or((completed && gone && unexplained && facts.promises.keeps_covers).then_some(GONE_EARLY))?;
+        let missing = if is_temporary_back(evidence, &observation) {
+            Some(PUBLISH_UNDONE)
+        } else {
+            facts.promises.keeps_covers.then_some(GONE_EARLY)
+        };
+        let why = contradiction(completed, &facts).or(missing.filter(|_| completed && gone && unexplained))?;
         Some(Contradiction { why, is_refusal: completed && facts.acceptance == Acceptance::Refused })
     };
     let now = against(&attempt.evidence, Receipt { acknowledgments: said, ..observation.clone() })?;
     (against(weighed, Receipt::default()) != Some(now)).then_some(now)
+}
+
+/// True if the temporary file is there, although an earlier check found it gone.
+fn is_temporary_back(evidence: &[Evidence], observation: &Receipt) -> bool {
+    let mut earlier = evidence.iter().filter_map(|one| one.look()?.temporary.as_ref());
+    observation.temporary.as_ref().is_some_and(|now| matches!(now.found, Found::Present(_)))
+        && earlier.any(|then| then.found == Found::Absent)
 }
 
 /// True if this check has found an answer that does not confirm the file's arrival, and that the previous check did not

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use waybill_rules::job::status::{FailureReason, Status};
-use waybill_tests::sftp_partner::like_openssh;
+use waybill_tests::sftp_partner::{flushes_folder, like_openssh};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, HardLink, When};
 use waybill_tests::{InProcessHost, Plan, SftpServer};
 
@@ -17,13 +17,13 @@ async fn a_small_file_is_flushed_measured_linked_read_back_and_seen_again() -> a
     let requests = Arc::new(Mutex::new(Vec::new()));
     let seen = Arc::clone(&requests);
     server.hook(move |event| {
-        let is_about_a_file = event.path.contains("contacts-") || event.path.contains(".part");
+        let is_about_a_file = event.path.contains("contacts-") || event.path.contains(".part") || flushes_folder(event);
         seen.lock().unwrap().extend((event.when == When::Before && is_about_a_file).then_some(event.action));
         None
     });
     host.until(host.create().await?, Status::Completed).await?;
-    let expected = [Stat, Stat, Open, Write, Fsync, Close, Stat, Link, Stat, Remove, Open, Read, Close, Stat, Stat];
-    assert_eq!(*requests.lock().unwrap(), expected);
+    let (upload, publish) = ([Stat, Stat, Open, Write, Fsync, Close, Stat], [Link, Stat, Open, Fsync, Close, Remove]);
+    assert_eq!(*requests.lock().unwrap(), [&upload[..], &publish, &[Open, Read, Close, Stat, Stat]].concat());
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use waybill_rules::job::facts::Listing;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::read_back::{REMEDY, unconfirmed_read};
 use waybill_rules::job::status::Status;
-use waybill_rules::job::verdict::{ANOTHER_FILE, GONE_EARLY};
+use waybill_rules::job::verdict::{ANOTHER_FILE, GONE_EARLY, PUBLISH_UNDONE};
 use waybill_store::AttemptEvent;
 
 use super::evidence::evidence;
@@ -38,8 +38,9 @@ impl Alert {
         }
         let was_read_back = looks().any(|look| look.sha256.is_some());
         let latest = receipts.pop()?;
-        let changed =
-            [ANOTHER_FILE, GONE_EARLY].into_iter().find(|text| latest.differences.iter().any(|one| one == text));
+        let changed = [ANOTHER_FILE, GONE_EARLY, PUBLISH_UNDONE]
+            .into_iter()
+            .find(|text| latest.differences.iter().any(|one| one == text));
         if let Some(text) = changed.filter(|_| job.status == Status::Completed) {
             return Some(Self::FileChanged(if text == GONE_EARLY && was_read_back {
                 GONE_AFTER_READ_BACK
@@ -66,6 +67,9 @@ impl Alert {
         match self {
             Self::FileChanged(text) if *text == ANOTHER_FILE => {
                 "The partner's server now has a different file with the same name."
+            }
+            Self::FileChanged(text) if *text == PUBLISH_UNDONE => {
+                "The file is gone, probably because the partner's server lost power just after the delivery."
             }
             Self::FileChanged(_) => "The file is gone, although the partner agreed to keep it for longer.",
             Self::VanishedOnRead => {

@@ -62,7 +62,7 @@ impl SecretRef {
 
 /// Reads a file, unless its group can do more than read it or other users have any access.
 fn read_private(path: &Path) -> Result<String, String> {
-    let file = std::fs::File::open(path).map_err(|error| match error.kind() {
+    let file = waybill_systemd::open_as_service(path).map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => "the file does not exist; create it, or correct the path".to_owned(),
         std::io::ErrorKind::PermissionDenied => "this process cannot read the file; give its user access".to_owned(),
         _ => format!("the file cannot be opened ({error})"),

@@ -322,6 +322,9 @@ enum OpenError {
 
 fn open(endpoint: &DirectoryEndpoint) -> Result<(RootDirectory, ServerFacts), OpenError> {
     use std::io::ErrorKind;
+    if let Some(why) = waybill_systemd::write_restriction(&endpoint.path) {
+        return Err(OpenError::Permanent(why));
+    }
     let root = RootDirectory::open(&endpoint.path, endpoint.marker.clone()).map_err(|error| match error.kind() {
         ErrorKind::NotFound => OpenError::Permanent(
             "it does not exist; create it, mount the share, or correct `path` in destinations.toml".to_owned(),

@@ -206,7 +206,7 @@ fn tls_config(account: &ApiAccount) -> Result<ClientConfig, ConnectError> {
     let unusable = |what: String| {
         misconfigured(format!("`client_certificate_file` in destinations.toml names {}, and {what}", file.display()))
     };
-    let text = std::fs::File::open(file).and_then(waybill_rules::text::bounded);
+    let text = waybill_systemd::open_as_service(file).and_then(waybill_rules::text::bounded);
     let text = text.map_err(|error| unusable(format!("it cannot be read ({error})")))?;
     let chain =
         CertificateDer::pem_slice_iter(&text).collect::<Result<Vec<_>, _>>().ok().filter(|chain| !chain.is_empty());

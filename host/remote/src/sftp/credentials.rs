@@ -83,7 +83,7 @@ fn decode(text: &str, passphrase: Option<&str>) -> Result<PrivateKey, &'static s
 }
 
 fn certificate(path: &std::path::Path, key: &PrivateKey) -> Result<Certificate, String> {
-    let text = std::fs::File::open(path)
+    let text = waybill_systemd::open_as_service(path)
         .and_then(waybill_rules::text::bounded)
         .and_then(waybill_rules::text::from_file)
         .map_err(|error| error.to_string())?;

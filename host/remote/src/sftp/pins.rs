@@ -50,7 +50,7 @@ impl HostKeyPins {
         let (SftpEndpoint { host, port, .. }, mut lines) = (endpoint, endpoint.host_keys.clone());
         let Some(path) = known_hosts else { return Self::parse(&lines) };
         let unreadable = |why: String| format!("`known_hosts_file` {} cannot be read: {why}", path.display());
-        let text = std::fs::File::open(path)
+        let text = waybill_systemd::open_as_service(path)
             .and_then(waybill_rules::text::bounded)
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
             .map_err(|error| unreadable(error.to_string()))?;

@@ -184,6 +184,16 @@ impl Transport for Session {
         self.two_names("posix-rename@openssh.com", from, to, false).await.map(drop)
     }
 
+    async fn flush_folder_of(&self, name: &str) {
+        if !self.offers("fsync@openssh.com") {
+            return;
+        }
+        let path = self.path(name.rsplit_once('/').unwrap_or_default().0);
+        if let Err(error) = self.run("fsync", Duration::MAX, |inner| inner.flush_folder(path)).await {
+            tracing::debug!(%error, "the server did not flush the folder of a published file");
+        }
+    }
+
     async fn free_bytes(&self) -> Result<Option<u64>, RemoteError> {
         if !self.offers("statvfs@openssh.com") {
             return Ok(None);

@@ -96,6 +96,21 @@ impl Session {
 }
 
 impl Inner {
+    /// Opens a folder as if it were a file, because the handle of a listing cannot be flushed. Flushing the published
+    /// file would not do: it may be collected by now, and some servers count opening it as the partner's download.
+    pub(super) async fn flush_folder(self: Arc<Self>, path: String) -> Result<(), RemoteError> {
+        let handle = self.open_for_long_read(path).await?;
+        let flush = self.reply_within("fsync", self.limits.stall, self.transport.raw.fsync(handle.clone()));
+        if self.keeps_order() {
+            let close = self.reply_within("CLOSE", self.limits.stall, self.transport.raw.close(handle));
+            let (flushed, closed) = futures::join!(flush, close);
+            return flushed.and(closed).map(drop);
+        }
+        let flushed = flush.await;
+        self.close_quietly(handle).await;
+        flushed.map(drop)
+    }
+
     async fn open_for_long_read(&self, path: String) -> Result<String, RemoteError> {
         let open = self.transport.raw.open(path, OpenFlags::READ, FileAttributes::empty());
         Ok(self.reply_within("OPEN", self.limits.stall, open).await?.handle)

@@ -105,11 +105,13 @@ pub(crate) fn authorities(ca_file: Option<&Path>) -> Result<Arc<AuthorityVerifie
 
 /// A file that all users can write is refused, because its content decides which servers are trusted.
 fn roots_of_file(path: &Path) -> Result<RootCertStore, String> {
-    let text =
-        std::fs::File::open(path).and_then(waybill_rules::text::bounded).map_err(|error| match error.kind() {
+    let text = waybill_systemd::open_as_service(path).and_then(waybill_rules::text::bounded).map_err(|error| {
+        match error.kind() {
             std::io::ErrorKind::NotFound => "the file does not exist; put the authority's certificate there".to_owned(),
-            _ => format!("it cannot be read ({error}); give the service's user access"),
-        })?;
+            std::io::ErrorKind::PermissionDenied => "it cannot be read; give the service's user access".to_owned(),
+            _ => format!("it cannot be read ({error})"),
+        }
+    })?;
     let metadata = std::fs::metadata(path).map_err(|error| format!("it cannot be checked ({error})"))?;
     if metadata.permissions().mode() & 0o002 != 0 {
         return Err("all users can write to it; run `chmod o-w` on it".to_owned());

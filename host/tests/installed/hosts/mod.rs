@@ -7,3 +7,4 @@ mod many_hosts;
 mod nats_account;
 mod plans;
 mod private_servers;
+mod systemd;

@@ -8,6 +8,7 @@ mod destination_rules;
 mod evidence;
 mod names;
 mod order;
+mod power_failure;
 mod quotes;
 mod replacements;
 mod taken_names;

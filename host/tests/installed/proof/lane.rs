@@ -11,7 +11,7 @@ use waybill_rules::api::MADE_UP_KEY;
 use waybill_tests::api_host::listen;
 use waybill_tests::https_api;
 use waybill_tests::proxy::{self, Moment, Rewrite};
-use waybill_tests::sftp_partner::{like_openssh, login};
+use waybill_tests::sftp_partner::{flushes_folder, like_openssh, login};
 use waybill_tests::sftp_server::http::Request;
 use waybill_tests::sftp_server::{Action, Event, Fault, Gate, When};
 use waybill_tests::{FtpsServer, HttpsApi, Operation, Process, Proxy, Reach, SftpPartner, SftpServer, wait};
@@ -143,9 +143,9 @@ impl Lane {
     /// that finds nothing has only one.
     pub async fn points(&mut self) -> anyhow::Result<Vec<Point>> {
         let calls = Arc::new(Mutex::new(Vec::new()));
-        let (seen, proxy) = (Arc::clone(&calls), Arc::clone(&self.proxy));
+        let (seen, proxy, mut is_a_point) = (Arc::clone(&calls), Arc::clone(&self.proxy), requests_in_order());
         self.acme.server.hook(move |event| {
-            if event.when != When::Between && is_about_a_file(event) {
+            if is_a_point(event) && event.when != When::Between {
                 seen.lock().unwrap().push((
                     proxy.executed().len(),
                     Call::Server(event.action),
@@ -218,8 +218,9 @@ impl Lane {
             Call::Server(action) => {
                 let (when, nth, mut count, mut struck) =
                     (if point.after { When::After } else { When::Before }, point.nth, 0, Some(struck));
+                let mut is_a_point = requests_in_order();
                 self.acme.server.hook(move |event| {
-                    let is_it = event.action == action && is_about_a_file(event);
+                    let is_it = is_a_point(event) && event.action == action;
                     count += usize::from(is_it && event.when == When::Before);
                     let struck = struck.take_if(|_| is_it && event.when == when && count == nth)?;
                     signal();
@@ -385,8 +386,17 @@ impl Lane {
     }
 }
 
-fn is_about_a_file(event: &Event<'_>) -> bool {
-    event.path.contains(".csv") || event.path.contains(".part")
+/// Selects the requests about a delivery's files. It leaves out the last check of a removed temporary name, which is sent
+/// together with that of the final name, and may arrive before or after it.
+fn requests_in_order() -> impl FnMut(&Event<'_>) -> bool {
+    let mut removed = None;
+    move |event| {
+        if (event.when, event.action) == (When::After, Action::Remove) {
+            removed = Some(event.path.to_owned());
+        }
+        let is_unordered = event.action == Action::Stat && removed.as_deref() == Some(event.path);
+        (event.path.contains(".csv") || event.path.contains(".part") || flushes_folder(event)) && !is_unordered
+    }
 }
 
 /// False for the request with which a session begins.
