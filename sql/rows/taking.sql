@@ -469,35 +469,6 @@ COMMENT ON FUNCTION take_rows IS
     'null if the batch has ended, or has not read exactly first_position rows.';
 GRANT EXECUTE ON FUNCTION take_rows TO waybill_worker;
 
--- A query usually returns already sent rows in the order in which they were sent. Reading a batch's entries in that
--- order is several times faster than looking up each key, so this samples the keys to find the chunks of entries that
--- are worth reading. The generic plan makes PostgreSQL compare with a hash table, however many rows there are.
-CREATE FUNCTION rows_to_offer(keys uuid[], digests bigint[], send text)
-RETURNS TABLE (key uuid, digest bigint, place integer)
-LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
-BEGIN
-    RETURN QUERY
-    SELECT one.key, one.digest, one.place::integer
-    FROM unnest(keys, digests) WITH ORDINALITY AS one (key, digest, place)
-    WHERE send = 'all'
-       OR (
-           (one.key, CASE send WHEN 'once' THEN 0 ELSE one.digest END) IN (
-               SELECT entry.key, CASE send WHEN 'once' THEN 0 ELSE entry.digest END
-               FROM chunks_with_rows(keys) AS near,
-                    LATERAL (
-                        SELECT *
-                        FROM row_entries AS stored
-                        WHERE batch_id = near.batch_id AND position >> 14 = near.chunk AND is_current
-                        OFFSET 0
-                    ) AS entry
-               WHERE send = 'once' OR entry.digest IS NOT NULL
-           )
-       ) IS NOT TRUE;
-END $$;
-COMMENT ON FUNCTION rows_to_offer IS
-    'Returns the offered rows, without many of those that count as already sent under the rule `send`. This is only an '
-    'optimization: take_rows still checks every row that remains.';
-
 CREATE FUNCTION finish_rows(of_batch bigint, rows_offered integer, is_whole boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE

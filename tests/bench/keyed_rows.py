@@ -44,6 +44,8 @@ def time_bare_insert(rig: Rig) -> float:
 def speed(rig: Rig, plan: Plan) -> Figures:
     rows, fresh = plan.size(1_000_000, 200_000), count(STEP, STEP)
     create_contacts(rig, rows)
+    rig.sql("CREATE TABLE other_order AS SELECT * FROM contacts ORDER BY md5(number::text)")
+    rig.sql("VACUUM ANALYZE other_order")
     for name, send in {"plain": None, "once": "once", "changes": "changes"}.items():
         add(rig, name, CONTACTS, send)
 
@@ -52,11 +54,18 @@ def speed(rig: Rig, plan: Plan) -> Figures:
         rig.sql("CHECKPOINT")
         return job(rig, host, name, leaving, changing=changing, all=0)
 
+    def swap_tables() -> None:
+        for old, new in (("contacts", "swapped"), ("other_order", "contacts"), ("swapped", "other_order")):
+            rig.sql(f"ALTER TABLE {old} RENAME TO {new}")
+
     def turn() -> dict[str, float]:
         rig.sql("TRUNCATE row_entries")
         taken = {"plain": seconds("plain", rows), "insert": time_bare_insert(rig)}
         for name in ("once", "changes"):
             taken |= {f"first {name}": seconds(name, rows), name: seconds(name, rows // 100, next(fresh))}
+            swap_tables()
+            taken[f"shuffled {name}"] = seconds(name, rows // 100, next(fresh))
+            swap_tables()
         return taken
 
     with rig.host() as host:
@@ -65,6 +74,7 @@ def speed(rig: Rig, plan: Plan) -> Figures:
         work, plain = f'{rows:,} rows with `send = "{name}"`', taken["plain"]
         yield Row(f"{work}, all new", "the same job without `row_key`", "s", taken[f"first {name}"], plain)
         yield Row(f"{work}, 1 % new", "the same job without `row_key`", "s", taken[name], plain)
+        yield Row("the same in another order", "the same job without `row_key`", "s", taken[f"shuffled {name}"], plain)
     yield Row("one `INSERT` of as many rows into the ledger, without a host", "that job", "s", taken["insert"], plain)
 
 

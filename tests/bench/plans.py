@@ -54,6 +54,7 @@ EXEMPT = {
     "Its only statement that is not reached removes a receipt without rows.": "contest",
     "They mask the names of some jobs, and read no rows.": "piece_masks mask_piece_value",
     "It looks one row up by its key.": "batch_of_sent_row",
+    "It looks up the keys of one chunk, which the benchmark `keys` times.": "rows_to_offer",
     "It reads the last entry of an index.": "rows_changed_at",
     "It lists the rows of a wholly refused file once.": "record_differences",
     "They are about jobs and batches, and not their rows.": """abandon_skip claim_balance guard_partly_accepted

@@ -1,6 +1,6 @@
 //! A worker's side of the broker, which is the database unless NATS is given.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -82,7 +82,7 @@ impl Receiver {
     /// every `poll`, which also bounds how late a delayed wake-up is received.
     pub fn subscribe(self, poll: Duration) -> Subscription {
         let again = self.nats.as_ref().map(Nats::hinted).unwrap_or_default();
-        Subscription { receiver: self, poll, hints: None, again, last_received: HashMap::new() }
+        Subscription { receiver: self, poll, hints: None, again, last_received: BTreeMap::new() }
     }
 }
 
@@ -94,7 +94,7 @@ pub struct Subscription {
     again: Arc<Notify>,
     /// When each destination last had a wake-up. The one that waited longest is next, so that a backlog delays no
     /// other.
-    last_received: HashMap<Uuid, Instant>,
+    last_received: BTreeMap<Uuid, Instant>,
 }
 
 impl Subscription {

@@ -4,7 +4,7 @@
 //! It also remembers for a moment which destinations are at a limit, so that the worker does not receive their wake-ups
 //! in vain.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -23,14 +23,14 @@ pub struct FairShare {
 }
 
 /// Each running attempt holds a clone of the entries of its three groups, so a reference count is the number of attempts
-/// plus one.
+/// plus one. Every poll looks up every destination, so the maps keep only busy groups, and need no hashing.
 #[derive(Default)]
 struct State {
-    tenants: HashMap<Uuid, Arc<()>>,
-    partners: HashMap<String, Arc<()>>,
-    destinations: HashMap<Uuid, Arc<()>>,
-    full_until: HashMap<Uuid, Instant>,
-    last_taken: HashMap<Uuid, Instant>,
+    tenants: BTreeMap<Uuid, Arc<()>>,
+    partners: BTreeMap<String, Arc<()>>,
+    destinations: BTreeMap<Uuid, Arc<()>>,
+    full_until: BTreeMap<Uuid, Instant>,
+    last_taken: BTreeMap<Uuid, Instant>,
 }
 
 impl FairShare {
@@ -49,8 +49,9 @@ impl FairShare {
         let limits_partners = all().any(|(partner, _)| partner != first_partner);
         let limits_destinations = all().nth(1).is_some();
         let (state, now) = (self.state(), Instant::now());
+        let attempts = |group: Option<&Arc<()>>| group.map_or(0, |taken| Arc::strong_count(taken) - 1);
         let left = all().map(|(partner, one)| {
-            let own_attempts = state.destinations.get(&one.id).map_or(0, |taken| Arc::strong_count(taken) - 1);
+            let own_attempts = attempts(state.destinations.get(&one.id));
             // While this worker uses all of the destination's sessions, a further claim would be refused. The
             // destination is skipped for only `FULL_FOR`, so policy still evaluates its other jobs during a long
             // attempt.
@@ -62,14 +63,11 @@ impl FairShare {
                 Some(until) if now < *until + ONE_BY_ONE_FOR => 1,
                 Some(_) | None => usize::MAX,
             };
-            let rivals = [
-                limits_tenants.then(|| state.tenants.get(&one.tenant)),
-                limits_partners.then(|| state.partners.get(partner)),
-                limits_destinations.then(|| state.destinations.get(&one.id)),
-            ];
-            let under_way =
-                rivals.into_iter().flatten().map(|taken| taken.map_or(0, |taken| Arc::strong_count(taken) - 1));
-            (one.id, under_way.map(|count| self.most_per_group.saturating_sub(count)).fold(by_limit, usize::min))
+            // A host with several tenants or partners also has several destinations.
+            let of_tenant = if limits_tenants { attempts(state.tenants.get(&one.tenant)) } else { 0 };
+            let of_partner = if limits_partners { attempts(state.partners.get(partner)) } else { 0 };
+            let by_share = self.most_per_group.saturating_sub(own_attempts.max(of_tenant).max(of_partner));
+            (one.id, if limits_destinations { by_limit.min(by_share) } else { by_limit })
         });
         left.collect()
     }
@@ -77,6 +75,9 @@ impl FairShare {
     /// Counts an attempt until the returned value is dropped.
     pub fn take(&self, served: &ServedDestination) -> [Arc<()>; 3] {
         let (mut state, ServedDestination { bundle, destination }) = (self.state(), served);
+        state.tenants.retain(|_, taken| Arc::strong_count(taken) > 1);
+        state.partners.retain(|_, taken| Arc::strong_count(taken) > 1);
+        state.destinations.retain(|_, taken| Arc::strong_count(taken) > 1);
         state.last_taken.insert(destination.id, Instant::now());
         [
             Arc::clone(state.tenants.entry(destination.tenant).or_default()),

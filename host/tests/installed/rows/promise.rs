@@ -154,6 +154,37 @@ async fn single_rows_are_told_apart_among_thousands() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Rows that were sent in many small files are looked up by their keys, and not read file by file.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn single_rows_are_told_apart_among_those_of_many_files() -> anyhow::Result<()> {
+    for (send, due) in [("once", vec![0, 700]), ("changes", vec![0, 700, 1500])] {
+        let acme = payments(&[KEEPS], send, "").await?;
+        let _host = acme.host().await?;
+        for first in [3, 503, 1003, 1503] {
+            sql(&acme, &format!("INSERT INTO source.payments SELECT generate_series({first}, {first} + 499)"));
+            acme.delivered(&format!("from-{first}")).await?;
+        }
+        sql(&acme, "INSERT INTO source.payments VALUES (0); UPDATE source.payments SET amount = 11 WHERE id = 1500");
+        acme.ok("waybill row resend acme 700 --reason bounced");
+        assert_eq!(next_file(&acme, "last").await?, due);
+    }
+    Ok(())
+}
+
+/// A skip of a key that the query does not return records no values, and that must not hide other rows.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_new_row_is_found_among_thousands_of_which_one_has_unknown_values() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "changes", "").await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    sql(&acme, "INSERT INTO source.payments SELECT generate_series(3, 3000)");
+    std::fs::write(acme.path("keys"), (3..=3001).map(|id| id.to_string() + "\n").collect::<String>())?;
+    acme.ok("waybill row skip acme --keys keys --reason moved");
+    sql(&acme, "INSERT INTO source.payments VALUES (0)");
+    assert_eq!(next_file(&acme, "b").await?, [0]);
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn giving_up_a_set_makes_the_rows_of_its_unsent_parts_owed_again() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
