@@ -1,4 +1,5 @@
-# No container engine has built this. `make dist` reads the last stage, and makes that image without an engine.
+# `make dist` reads the last stage, and makes that image without an engine.
+# `make machine-check` builds this with stand-ins for both base images, so the compiling in the first stage is untested.
 # From the repository's root, with BuildKit:
 #   docker build -f deploy/Dockerfile -t waybill .
 FROM rust:1.95-bookworm AS build
