@@ -324,12 +324,12 @@ impl Inner {
         let answer = recorded_reply(&requested);
         if let Some(answer) = &answer {
             self.outcome().publish = Some((form, answer.clone()));
-            // The recorded reply can prove the delivery, so the new name must be on the server's disk first.
-            if requested.is_ok() {
-                session.flush_folder_of(&names.final_name).await;
-            }
             self.parts.journal.published(form, answer).await;
             info!(?form, ?answer, attempt = %names.attempt, "the publish was answered");
+        }
+        // What is observed from here on can prove the delivery, so the new name must be on the server's disk first.
+        if requested.is_ok() {
+            session.flush_folder_of(&names.final_name).await;
         }
         // Some servers confirm a link without creating it. The reply is recorded, but nothing follows until the final
         // name has been observed.

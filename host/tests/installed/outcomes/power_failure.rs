@@ -7,9 +7,10 @@ use waybill_tests::sftp_partner::{KEEPS, flushes_folder, like_openssh};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, Gate, HardLink, When};
 
 const ANSWERED: &str = "export_attempt_events WHERE detail ->> 'evidence' = 'publish'";
+const SEEN: &str = "export_attempt_events WHERE detail ->> 'evidence' = 'receipt'";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_reply_to_a_publish_is_recorded_only_after_the_folder_is_flushed() -> anyhow::Result<()> {
+async fn the_folder_is_flushed_after_the_reply_is_recorded_and_before_the_file_is_recorded_as_seen() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     let flush = Gate::default();
@@ -20,10 +21,10 @@ async fn the_reply_to_a_publish_is_recorded_only_after_the_folder_is_flushed() -
     });
     let job = acme.create("a");
     flush.reached().await?;
-    assert_eq!((acme.publishes("a"), acme.count(ANSWERED)), (1, 0));
+    assert_eq!((acme.publishes("a"), acme.count(ANSWERED), acme.count(SEEN)), (1, 1, 0));
     flush.open();
     acme.becomes(&job, "Completed").await?;
-    assert_eq!(acme.count(ANSWERED), 1);
+    assert_ne!(acme.count(SEEN), 0);
     Ok(())
 }
 
