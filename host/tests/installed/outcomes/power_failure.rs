@@ -10,7 +10,8 @@ const ANSWERED: &str = "export_attempt_events WHERE detail ->> 'evidence' = 'pub
 const SEEN: &str = "export_attempt_events WHERE detail ->> 'evidence' = 'receipt'";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_folder_is_flushed_after_the_reply_is_recorded_and_before_the_file_is_recorded_as_seen() -> anyhow::Result<()> {
+async fn the_folder_is_flushed_after_the_reply_is_recorded_and_before_the_file_is_recorded_as_seen()
+-> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     let _host = acme.host().await?;
     let flush = Gate::default();
