@@ -2,7 +2,7 @@
 # `make machine-check` builds this with stand-ins for both base images, so the compiling in the first stage is untested.
 # From the repository's root, with BuildKit:
 #   docker build -f deploy/Dockerfile -t waybill .
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 RUN rustup target add wasm32-unknown-unknown
 WORKDIR /source
 COPY . .

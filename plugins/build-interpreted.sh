@@ -60,11 +60,7 @@ tools_of() {
     printf '%s\n' "$directory"
 }
 
-# True if Node.js is one that the packages of plugins/javascript/package-lock.json ask for.
-has_usable_node() {
-    node -e 'const [major, minor] = process.versions.node.split(".").map(Number);
-        process.exit((major === 20 && minor >= 19) || (major === 22 && minor >= 12) || major > 22 ? 0 : 1)' 2>/dev/null
-}
+has_usable_node() { node -e 'process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)' 2>/dev/null; }
 
 # Puts a usable Node.js first into the PATH, and into target/node where it is not the machine's: tests build plugins, too.
 use_node() {
@@ -81,7 +77,7 @@ use_node() {
     ln -sfn "${found[0]}" target/node
     PATH=$PWD/target/node:$PATH
     has_usable_node || {
-        say "Node.js 20.19 or later of 20, or 22.12 or later, is needed, and npm has no package of it for this machine: install it" >&2
+        say "Node.js 26 or later is needed, and npm has no package of it for this machine: install it" >&2
         return 1
     }
 }

@@ -53,7 +53,7 @@ missing=()
 find_missing_for_demo() {
     command -v cargo >/dev/null || fail "cargo was not found; install Rust from https://rustup.rs"
     command -v cc >/dev/null || missing+=(build-essential)
-    if ! rustup_target && ! debian_guest_compiler; then missing+=(rustc-web cargo-web rust-web-src lld); fi
+    rust_target wasm32-unknown-unknown
     { [ -n "$(postgres_programs)" ] && command -v psql >/dev/null; } || missing+=(postgresql postgresql-client)
     [ -x /usr/sbin/sshd ] || missing+=(openssh-server)
     { command -v sftp && command -v ssh-keygen; } >/dev/null || missing+=(openssh-client)
@@ -99,7 +99,8 @@ packages() {
     find_missing_for_gate
     command -v 7zz >/dev/null || command -v 7z >/dev/null || missing+=(7zip)
     command -v zip >/dev/null || missing+=(zip)
-    wasi_target
+    # `waybill plugin build` compiles for this one.
+    rust_target wasm32-wasip2
     command -v microsocks >/dev/null || missing+=(microsocks)
     command -v tinyproxy >/dev/null || missing+=(tinyproxy-bin)
     command -v chromium >/dev/null || missing+=(chromium fonts-dejavu-core)
@@ -181,30 +182,11 @@ install_missing() {
     fi
 }
 
-# The target for plugins, added if rustup can reach its server; asked once.
-rustup_target() {
-    command -v rustup >/dev/null || return 1
-    rustup target list --installed 2>/dev/null | grep -qx wasm32-unknown-unknown && return 0
-    [ -e target/guests/without-rustup ] && debian_guest_compiler && return 1
-    step "asking rustup for wasm32-unknown-unknown, for a minute at most"
-    timeout 60 rustup target add wasm32-unknown-unknown >/dev/null 2>&1 && return 0
-    mkdir -p target/guests && touch target/guests/without-rustup
-    return 1
-}
-
-# The target for which `waybill plugin build` compiles. The program itself and most tests do not need it.
-wasi_target() {
-    [ -d "$(rustc --print target-libdir --target wasm32-wasip2 2>/dev/null)" ] && return 0
-    if [ ! -e target/guests/without-rustup ]; then
-        step "asking rustup for wasm32-wasip2, for a minute at most"
-        timeout 60 rustup target add wasm32-wasip2 >/dev/null 2>&1 && return 0
-    fi
-    step "wasm32-wasip2 is missing, so no Rust plugin with crates will be tested; to test one, run: rustup target add wasm32-wasip2"
-}
-
-debian_guest_compiler() {
-    [ -x /usr/bin/cargo ] && [ -x /usr/bin/rustc ] && command -v wasm-ld >/dev/null &&
-        [ -d "$(/usr/bin/rustc --print sysroot 2>/dev/null)/lib/rustlib/src/rust/library/std" ]
+# Adds a target of Rust for WebAssembly, if it is missing.
+rust_target() {
+    [ -d "$(rustc --print target-libdir --target "$1" 2>/dev/null)" ] && return 0
+    step "asking rustup for $1"
+    rustup target add "$1" >&2 || fail "Rust's target $1 is missing; run: rustup target add $1"
 }
 
 rust_plugins() {

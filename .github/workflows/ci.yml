@@ -29,7 +29,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ inputs.full && 300 || 90 }}
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests mount file systems, wait for orphaned processes to be reaped, and keep PostgreSQL in /dev/shm.
       options: --privileged --init --shm-size=4g
       volumes:

@@ -28,7 +28,7 @@ jobs:
     timeout-minutes: 120
     container:
       # A program that is built on Debian 12 runs with glibc 2.34 and later.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The image is made, and each download checked, in a root with its own mounts, processes and network.
       options: --privileged
     steps:

@@ -1,5 +1,5 @@
 //! [`ApiHost`]: a running host that serves the HTTP API, with curl as its client.
-#![expect(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "a panic is the failed test")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "a panic is the failed test")]
 
 use std::ops::Deref;
 use std::process::Command;

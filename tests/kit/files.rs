@@ -22,7 +22,7 @@ pub fn blessing() -> bool {
 
 /// Checks that a generated file of the repository has this text, or with `WAYBILL_BLESS` writes it.
 #[track_caller]
-#[expect(clippy::unwrap_used, reason = "a panic is the failed test")]
+#[allow(clippy::unwrap_used, reason = "a panic is the failed test")]
 pub fn is_current(file: &str, text: &str) {
     let path = repository().join(file);
     if blessing() {

@@ -1,5 +1,5 @@
 //! [`Installation`]: the program as a user has it, run from a shell in an empty directory.
-#![expect(clippy::unwrap_used, reason = "a panic is the failed test")]
+#![allow(clippy::unwrap_used, reason = "a panic is the failed test")]
 
 use std::fs;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _, symlink};

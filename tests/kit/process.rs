@@ -27,7 +27,7 @@ pub fn cap_resources() -> anyhow::Result<()> {
 }
 
 /// Says that a test leaves something out, because this machine lacks what it needs. In CI, that fails the test.
-#[expect(clippy::print_stderr, reason = "it is read with the test's output")]
+#[allow(clippy::print_stderr, reason = "it is read with the test's output")]
 pub fn leave_out(why: &str) {
     assert!(std::env::var_os("CI").is_none(), "CI must test everything, but {why}");
     eprintln!("a part of this test is left out: {why}");

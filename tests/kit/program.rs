@@ -1,7 +1,7 @@
 //! The built `waybill` program: where it is, what a finished command printed, and processes in the background.
 //!
 //! Cargo builds the program only for the tests of its own package, so only `host/tests` may use this module.
-#![expect(clippy::unwrap_used, clippy::expect_used, reason = "a panic is the failed test")]
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a panic is the failed test")]
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -13,9 +13,10 @@ use serde_json::Value;
 
 use crate::wait;
 
-/// The path of the program. Cargo puts it one folder above the test binaries.
+/// The path of the program. Cargo puts it beside the folder `build`, which has the test binaries.
 pub fn path() -> PathBuf {
-    std::env::current_exe().unwrap().parent().unwrap().with_file_name("waybill")
+    let test = std::env::current_exe().unwrap();
+    test.ancestors().find(|folder| folder.ends_with("build")).unwrap().with_file_name("waybill")
 }
 
 /// The program with an empty environment.

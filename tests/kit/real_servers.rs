@@ -1,5 +1,5 @@
 //! [`RealServers`]: an installation with a running host, and server programs that a test configures as partners do.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failed test")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failed test")]
 
 use std::ops::Deref;
 

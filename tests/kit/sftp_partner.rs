@@ -1,5 +1,5 @@
 //! [`SftpPartner`]: an installation with one partner, whose SFTP server the test controls.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failed test")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failed test")]
 
 use std::ops::Deref;
 use std::time::Duration;

@@ -10,7 +10,7 @@
 //! A function is named by its place, as in `--only sql/rows`, and is replaced in the database of each test. The tests in
 //! `functions::` are asked first, and then, without `--near`, those of single statements.
 
-#![expect(clippy::print_stdout, reason = "its output is for people")]
+#![allow(clippy::print_stdout, reason = "its output is for people")]
 
 mod functions;
 mod predicates;

@@ -31,7 +31,7 @@ is_built() { [ "$(cat "$released/$1" 2>/dev/null)" = "$2" ]; }
 if ! is_built commit "$latest $profile"; then
     unpack $latest
     mkdir -p "$build/$folder"
-    if [ -d "target/$folder/deps" ]; then cp -a "target/$folder"/{.fingerprint,build,deps} "$build/$folder/"; fi
+    if [ -d "target/$folder/build" ]; then cp -a "target/$folder/build" "$build/$folder/"; fi
     (cd "$sources/$latest" && CARGO_INCREMENTAL=0 cargo build --profile "$profile" --locked --bin waybill --target-dir "$build")
     mv "$build/$folder/waybill" "$released/waybill"
     echo "$latest $profile" >"$released/commit"

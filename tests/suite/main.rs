@@ -2,14 +2,6 @@
 //!
 //! `tests/README.md` lists the folders, and `tests/requirements.md` explains the ids in the tests' names.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "in a test's helper a panic is the failed test"
-)]
-
 mod bad_input;
 mod broker;
 mod conventions;

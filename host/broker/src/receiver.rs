@@ -81,7 +81,7 @@ impl Receiver {
     /// Turns the receiver into one that waits for wake-ups. Unless the broker notifies it earlier (a "hint"), it polls
     /// every `poll`, which also bounds how late a delayed wake-up is received.
     pub fn subscribe(self, poll: Duration) -> Subscription {
-        let again = self.nats.as_ref().map(Nats::hinted).unwrap_or_default();
+        let again = self.nats.as_ref().map_or_default(Nats::hinted);
         Subscription { receiver: self, poll, hints: None, again, last_received: BTreeMap::new() }
     }
 }

@@ -118,7 +118,7 @@ impl Installation {
         let started = Instant::now();
         while !condition().await? {
             if started.elapsed() > WAIT_AT_MOST || self.worker.as_ref().is_some_and(WorkerProcess::has_ended) {
-                let log = self.worker.as_ref().map(WorkerProcess::last_log_lines).unwrap_or_default();
+                let log = self.worker.as_ref().map_or_default(WorkerProcess::last_log_lines);
                 bail!("the demo gave up waiting until {what}; the worker's last log lines:\n{log}");
             }
             tokio::time::sleep(POLL_EVERY).await;

@@ -123,7 +123,7 @@ impl Block<'_> {
 
 #[cfg(test)]
 mod tests {
-    use rand08::RngCore as _;
+    use rand::Rng as _;
 
     use super::*;
 
@@ -131,7 +131,7 @@ mod tests {
     fn any_number_of_threads_gives_the_same_single_member() {
         // The first part cannot be compressed, and the second refers back across the ends of blocks.
         let mut text = vec![0; BLOCK_BYTES + 1000];
-        rand08::thread_rng().fill_bytes(&mut text);
+        rand::rng().fill_bytes(&mut text);
         let pattern = text[..3001].to_vec();
         text.extend(pattern.iter().cycle().take(3 * BLOCK_BYTES));
         for length in [0, 1, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 1, 2 * BLOCK_BYTES, text.len()] {

@@ -12,7 +12,7 @@ use pgp::crypto::sym::SymmetricKeyAlgorithm;
 use pgp::packet::PacketTrait as _;
 use pgp::ser::Serialize;
 use pgp::types::Tag;
-use rand08::rngs::OsRng;
+
 use time::OffsetDateTime;
 
 use crate::signer::PendingSignature;
@@ -72,11 +72,11 @@ fn compressed(compression: Compression, packets: Packets<'_>) -> Packets<'_> {
 /// The session key for each recipient, then version 1 of the packet with a modification detection code.
 fn encrypted<'a>(envelope: &Envelope, packets: Packets<'a>) -> pgp::errors::Result<Packets<'a>> {
     let cipher = cipher(envelope);
-    let (session_key, mut session_keys) = (cipher.new_session_key(OsRng), Vec::new());
+    let (session_key, mut session_keys) = (cipher.new_session_key(&mut rand::rng()), Vec::new());
     for recipient in &envelope.recipients {
         recipient.encrypt(&session_key, cipher)?.to_writer_with_header(&mut session_keys)?;
     }
-    let body = cipher.stream_encryptor(OsRng, session_key.as_ref(), packets)?;
+    let body = cipher.stream_encryptor(&mut rand::rng(), session_key.as_ref(), packets)?;
     Ok(Box::new(Cursor::new(session_keys).chain(Packet::new(Tag::SymEncryptedProtectedData, vec![1], body))))
 }
 

@@ -4,7 +4,7 @@ use pgp::composed::{RawSessionKey, SignedPublicKey};
 use pgp::crypto::sym::SymmetricKeyAlgorithm;
 use pgp::packet::PublicKeyEncryptedSessionKey;
 use pgp::types::KeyDetails as _;
-use rand08::rngs::OsRng;
+
 use time::OffsetDateTime;
 
 use crate::keys::{KINDS, KeyError, Purpose, armored_blocks, read_block, refused, usable_part};
@@ -58,7 +58,7 @@ impl Recipient {
         };
         let cipher = SymmetricKeyAlgorithm::AES256;
         recipient
-            .encrypt(&cipher.new_session_key(OsRng), cipher)
+            .encrypt(&cipher.new_session_key(&mut rand::rng()), cipher)
             .map_err(|_| refused(key, &format!("cannot be encrypted to ({KINDS}); get another key")))?;
         Ok(recipient)
     }
@@ -74,10 +74,10 @@ impl Recipient {
         cipher: SymmetricKeyAlgorithm,
     ) -> pgp::errors::Result<PublicKeyEncryptedSessionKey> {
         if let Some(subkey) = self.subkey.and_then(|index| self.key.public_subkeys.get(index)) {
-            PublicKeyEncryptedSessionKey::from_session_key_v3(OsRng, session_key, cipher, &subkey.key, false)
+            PublicKeyEncryptedSessionKey::from_session_key_v3(&mut rand::rng(), session_key, cipher, &subkey.key, false)
         } else {
             let key = &self.key.primary_key;
-            PublicKeyEncryptedSessionKey::from_session_key_v3(OsRng, session_key, cipher, key, false)
+            PublicKeyEncryptedSessionKey::from_session_key_v3(&mut rand::rng(), session_key, cipher, key, false)
         }
     }
 }

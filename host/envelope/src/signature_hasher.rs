@@ -1,7 +1,7 @@
 //! Hashes what is signed with `ring`, which is faster than the OpenPGP library on a processor without SHA instructions.
 
+use digest::{DynDigest, InvalidBufferSize};
 use pgp::crypto::hash::HashAlgorithm;
-use pgp_digest::{DynDigest, InvalidBufferSize};
 use ring::digest::{Context, SHA256, SHA384, SHA512};
 
 pub(crate) fn hasher(algorithm: HashAlgorithm) -> pgp::errors::Result<Box<dyn DynDigest + Send>> {

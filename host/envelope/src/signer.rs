@@ -1,13 +1,13 @@
 //! Reads and uses the operator's signing key. Errors never quote the parser, whose messages could reveal the key.
 
+use digest::DynDigest;
 use pgp::composed::{SignedPublicKey, SignedSecretKey};
 use pgp::packet::{
     OnePassSignature, PacketTrait as _, Signature, SignatureConfig, SignatureType, SignatureVersionSpecific, Subpacket,
     SubpacketData,
 };
 use pgp::types::{Fingerprint, KeyDetails as _, SigningKey, Timestamp};
-use pgp_digest::DynDigest;
-use rand08::rngs::OsRng;
+
 use time::OffsetDateTime;
 
 use crate::keys::{KeyError, Purpose, UsablePart, armored_blocks, read_block, refused, usable_part};
@@ -88,7 +88,7 @@ impl Signer {
     /// Returns the packet that announces a signature, and the signature that the content is to be added to.
     pub(crate) fn begin(&self) -> pgp::errors::Result<(Vec<u8>, PendingSignature)> {
         let key: Box<&dyn SigningKey> = Box::new(&*self.key);
-        let mut config = SignatureConfig::from_key(OsRng, &key, SignatureType::Binary)?;
+        let mut config = SignatureConfig::from_key(&mut rand::rng(), &key, SignatureType::Binary)?;
         config.hashed_subpackets = vec![
             Subpacket::regular(SubpacketData::IssuerFingerprint(key.fingerprint()))?,
             Subpacket::regular(SubpacketData::SignatureCreationTime(Timestamp::now()))?,

@@ -116,7 +116,7 @@ pub fn figures(rows: u64, sums: &[Sum]) -> String {
 /// The entries as a CSV file. An entry's amount is a number, unless it has several sums.
 pub fn as_csv(entries: &[AuditEntry], zone: &Zone) -> String {
     let line = |entry: &AuditEntry| {
-        let count = |count: Option<u64>| count.map(|count| count.to_string()).unwrap_or_default();
+        let count = |count: Option<u64>| count.map_or_default(|count| count.to_string());
         let (amount, currency) = match entry.sums.as_slice() {
             [one] if one.amount != MASK => (one.amount.clone(), one.currency.as_str()),
             sums => (csv::field(&amounts(sums)), ""),

@@ -23,6 +23,6 @@ pub fn in_words(decision: &Decision) -> String {
 }
 
 pub(crate) fn with_reason(by: &str, what: &str, reason: Option<&str>) -> String {
-    let reason = reason.map(|reason| format!(": “{}”", bounded(reason, 400))).unwrap_or_default();
+    let reason = reason.map_or_default(|reason| format!(": “{}”", bounded(reason, 400)));
     stopped(&format!("{} {what}{reason}", bounded(by, 200)))
 }

@@ -234,7 +234,7 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
         numbered: rules.serial.is_some(),
         expected: store::owed::expected_files::of_destination(pool, id).await?.map(|expected| {
             let days_off =
-                expected.times().rule_for_days_off().map(|rule| format!(" ({})", rule.in_words())).unwrap_or_default();
+                expected.times().rule_for_days_off().map_or_default(|rule| format!(" ({})", rule.in_words()));
             let (cron, zone) = (expected.cron, expected.time_zone.unwrap_or_default());
             format!(
                 "Another program creates the jobs. Files are due on the schedule `{cron}` in {}{days_off}.",

@@ -207,7 +207,7 @@ impl Examination {
 
     fn of_counters(&self) -> Vec<Diagnosis> {
         let finding = |one: &ShortCounter| {
-            let period = one.counting.reset.map(|reset| format!(" this {}", reset.period())).unwrap_or_default();
+            let period = one.counting.reset.map_or_default(|reset| format!(" this {}", reset.period()));
             let left = counted(one.remaining.unsigned_abs(), "number");
             format!("{} of {}: {left} left{period}, up to {}", one.destination_name, one.tenant, one.limit)
         };

@@ -41,6 +41,6 @@ impl Figure {
 
     /// Such as `2 rows`. It is empty if their number is not known.
     pub fn counted(&self) -> String {
-        self.rows.map(|rows| counted(rows, "row")).unwrap_or_default()
+        self.rows.map_or_default(|rows| counted(rows, "row"))
     }
 }

@@ -25,6 +25,13 @@ pub struct Server {
     pub(crate) channel_binding: ChannelBinding,
 }
 
+impl Server {
+    /// The files of its certificates and of its private key.
+    pub fn tls_files(&self) -> impl Iterator<Item = &String> {
+        self.files.root.iter().chain(self.files.own.iter().flat_map(|(certificate, key)| [certificate, key]))
+    }
+}
+
 impl Address {
     /// The certificate files that it uses.
     pub fn certificates(self) -> impl Iterator<Item = String> {
@@ -109,6 +116,11 @@ fn split(text: &str) -> Result<(&str, Parameters), AddressError> {
     parameters.set_default("user", user)?;
     parameters.set_default("password", password)?;
     parameters.set_default("dbname", database)?;
+    if hosts.is_empty() && parameters.get("host").is_none() {
+        #[expect(clippy::disallowed_methods, reason = "this variable is PostgreSQL's, and part of an address")]
+        let address = std::env::var("PGHOSTADDR").unwrap_or_default();
+        parameters.set_default("hostaddr", &address)?;
+    }
     Ok((hosts, parameters))
 }
 
@@ -138,6 +150,10 @@ fn urls(hosts: &str, parameters: &Parameters) -> Result<Vec<Url>, AddressError> 
         }
         for (url, entry) in urls.iter_mut().zip(list.split(',').cycle()).filter(|(_, entry)| !entry.is_empty()) {
             url.query_pairs_mut().append_pair(name, entry);
+            // sqlx does not tell its `hostaddr`, and the connections of queries must go to the same server.
+            if name == "hostaddr" {
+                url.query_pairs_mut().append_pair("host", entry);
+            }
         }
     }
     Ok(urls)

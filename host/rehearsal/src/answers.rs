@@ -348,7 +348,7 @@ impl Read {
             Self::Findings(found) if found.is_empty() => "no findings\n".to_owned(),
             Self::Findings(found) => {
                 let lines = found.iter().map(|one| {
-                    let reason = one.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+                    let reason = one.reason.as_ref().map_or_default(|reason| format!(": {reason}"));
                     [statement(one), reason, "\n".to_owned()].concat()
                 });
                 lines.collect()
@@ -384,7 +384,7 @@ fn statement(finding: &Finding) -> String {
         Subject::Count(rows) => format!("a count of {rows}"),
         Subject::Total(rows) => format!("a total of {rows}"),
     };
-    let of = finding.delivery.as_ref().map(|word| format!(" of {word:?}")).unwrap_or_default();
+    let of = finding.delivery.as_ref().map_or_default(|word| format!(" of {word:?}"));
     if matches!(finding.subject, Subject::Total(_)) {
         return subject + &of;
     }
@@ -397,5 +397,5 @@ fn statement(finding: &Finding) -> String {
         Some(EntryKind::Other) => "is no return of ours".to_owned(),
     };
     let amount = entry.and_then(|entry| entry.original_amount.as_ref().or(entry.amount.as_ref()));
-    format!("{subject}{of}{} {says}{code}", amount.map(|amount| format!(" for {amount}")).unwrap_or_default())
+    format!("{subject}{of}{} {says}{code}", amount.map_or_default(|amount| format!(" for {amount}")))
 }

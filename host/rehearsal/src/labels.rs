@@ -46,10 +46,7 @@ pub(super) async fn check(runner: &CaseRunner, bless: bool) -> Result<Vec<Check>
         for (query, labels) in read(runner, file).await? {
             let (rows, key) = (case.rows.get(&query), rows::row_key(&runner.directory, &query)?);
             let name = |row: Option<usize>| row_in_words(row, rows, key.as_deref());
-            lines.push(format!(
-                "# {query}{}\n",
-                file.name.as_ref().map(|name| format!(" in {name}")).unwrap_or_default()
-            ));
+            lines.push(format!("# {query}{}\n", file.name.as_ref().map_or_default(|name| format!(" in {name}"))));
             lines.extend(labels.iter().map(|(row, label)| format!("{}: {label}\n", name(*row))));
             if let Some((None, label)) = labels.first() {
                 checks.push(Check::warning(format!(

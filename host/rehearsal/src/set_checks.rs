@@ -23,7 +23,7 @@ pub(super) async fn check(
         }
     };
     for file in &set.members {
-        let rows = file.rows.map(|rows| format!("{rows} rows, ")).unwrap_or_default();
+        let rows = file.rows.map_or_default(|rows| format!("{rows} rows, "));
         checks.push(Check::good("build", format!("{}: {rows}{} bytes", name(file), file.content.bytes())));
     }
     checks.push(repeatable(runner, destination, &set).await?);

@@ -67,7 +67,7 @@ pub(super) fn settling(promised: &[Hypothesis], fault: Fault, truth: &Truth) -> 
     let settles = |one: &&Hypothesis| {
         fault.excluded_by(&one.contract).is_none() && truth.judge_conclusion(one.conclusion) == Judged::True
     };
-    promised.iter().find(settles).map(|one| one.terms.clone()).unwrap_or_default()
+    promised.iter().find(settles).map_or_default(|one| one.terms.clone())
 }
 
 #[cfg(test)]

@@ -43,7 +43,7 @@ impl RepeatSearch<'_> {
     /// Reads the query to its end. The error says why that failed.
     pub async fn count(self, pool: &Pool, spool: &Spool) -> Result<Repeats, String> {
         let Self { destination, query, scope, recorded_as: (name, rule), from_the_start } = self;
-        let used = destination.version().query_parameters.get(query).map(Vec::as_slice).unwrap_or_default();
+        let used = destination.version().query_parameters.get(query).map_or_default(Vec::as_slice);
         let record = preview::record(pool, destination.id, name, rule, &asked(used, scope).scope).await;
         let Some(record) = record.map_err(|error| error_chain(&error))? else { return Ok(Repeats::default()) };
         let counter = Arc::new(Counter { pool: pool.clone(), record: record.id, found: Mutex::default() });

@@ -195,7 +195,7 @@ impl TakenRows {
 
     /// The positions of pieces with these numbers of rows. A destination with pieces has one query with a `row_key`.
     pub fn divide(&self, sizes: &[u64]) -> Vec<std::ops::Range<u32>> {
-        self.batches.keys().next().map(|name| self.filter.progress(name).divide(sizes)).unwrap_or_default()
+        self.batches.keys().next().map_or_default(|name| self.filter.progress(name).divide(sizes))
     }
 
     /// Records which rows are in each stored file, so that the ledger knows the rows of every job that sends that file.

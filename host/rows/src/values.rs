@@ -47,7 +47,7 @@ impl RowValues {
             row_key: record.row_key.clone(),
             amount: rule.and_then(|rule| rule.amount.clone()),
             currency: rule.and_then(|rule| rule.currency.clone()),
-            find_by: rule.map(|rule| rule.find_by.clone()).unwrap_or_default(),
+            find_by: rule.map_or_default(|rule| rule.find_by.clone()),
             job: None,
         }
     }

@@ -118,7 +118,7 @@ impl KeptFile {
     /// Says why the file waits, and for whom.
     pub fn approval_sentence(&self) -> String {
         let who = if self.needs_second_person { "a second person" } else { "a person" };
-        let because = self.waits_because.as_ref().map(|why| format!("{why} ")).unwrap_or_default();
+        let because = self.waits_because.as_ref().map_or_default(|why| format!("{why} "));
         format!("{because}The file is waiting for {who} to approve it.")
     }
 }

@@ -22,7 +22,7 @@ pub fn of_job(
         time,
         day_serial: None,
         scope: scope.as_object().into_iter().flatten().map(|(name, value)| (name.clone(), text(value))).collect(),
-        calendar: calendar.map(|calendar| calendar.days_off.clone()).unwrap_or_default(),
+        calendar: calendar.map_or_default(|calendar| calendar.days_off.clone()),
     }
 }
 

@@ -71,7 +71,7 @@ pub fn look_alike_hint(text: &str, offset: usize) -> String {
     let number = text.get(..offset).unwrap_or_default().matches('\n').count();
     let line = text.strip_prefix('\u{feff}').unwrap_or(text).lines().nth(number).unwrap_or_default();
     let found = line.chars().zip(1..).find_map(|(character, column)| Some((look_alike(character)?, column)));
-    found.map(|(what, column)| format!("; column {column} has {what}")).unwrap_or_default()
+    found.map_or_default(|(what, column)| format!("; column {column} has {what}"))
 }
 
 /// Names a character that word processors and web pages put in the place of a plain one.

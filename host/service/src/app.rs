@@ -151,7 +151,7 @@ impl Host {
 
     /// Runs until shutdown, and then for at most the grace period. Returns whether all work ended in time.
     pub async fn run(self) -> bool {
-        let worker = self.worker.map(|worker| worker.spawn(self.shutdown, self.grace)).unwrap_or_default();
+        let worker = self.worker.map_or_default(|worker| worker.spawn(self.shutdown, self.grace));
         let (kept, ended) = tokio::join!(self.duties.into_inner().run(self.grace), worker.join_all());
         if !matches!(
             tokio::time::timeout(Duration::from_secs(1), hosts::stopped(&self.pool, &self.name)).await,

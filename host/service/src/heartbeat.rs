@@ -62,10 +62,9 @@ impl Heartbeat {
             Some(nats) => !nats.is_usable().await,
             None => false,
         };
-        let refused = self.refusals.as_ref().map(|refusals| refusals.borrow().clone()).unwrap_or_default();
-        let refused_protection =
-            self.refused_protection.as_ref().map(|asked| asked.borrow().clone()).unwrap_or_default();
-        let signers = self.signers.as_ref().map(|signers| signers.borrow().clone()).unwrap_or_default();
+        let refused = self.refusals.as_ref().map_or_default(|refusals| refusals.borrow().clone());
+        let refused_protection = self.refused_protection.as_ref().map_or_default(|asked| asked.borrow().clone());
+        let signers = self.signers.as_ref().map_or_default(|signers| signers.borrow().clone());
         let reload = self.last_reload.borrow().clone();
         let since_full = waybill_store::since_disk_was_full();
         let database_full = since_full.is_some_and(|since| since < self.disk_full_for);

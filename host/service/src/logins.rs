@@ -42,7 +42,7 @@ impl LoginTurns for StoredTurns {
     ) -> BoxFuture<'a, Result<Box<dyn LoginTurn>, ConnectError>> {
         Box::pin(async move {
             let server = account.facts().server.clone();
-            let credentials = account.facts().login.as_ref().map(|login| login.credentials.clone()).unwrap_or_default();
+            let credentials = account.facts().login.as_ref().map_or_default(|login| login.credentials.clone());
             let turn = match store::LoginTurn::wait(&self.0, destination, credentials, TURN_WITHIN).await {
                 Ok(LoginAdmission::Admitted(turn)) => Some(turn),
                 Ok(LoginAdmission::Refused(refusal)) => return Err(refused(server, refusal)),

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use russh_sftp::extensions::{FsyncExtension, HardlinkExtension, LimitsExtension};
 use russh_sftp::protocol::{
-    Attrs, Data, ExtendedReply, File as Named, FileAttributes, Handle, Name, OpenFlags, Packet, Status, StatusCode,
-    Version,
+    Attrs, Data, ExtendedReply, File as Named, FileAttributes, Handle, Name, OpenFlags, Packet, SftpHandle, Status,
+    StatusCode, Version,
 };
 
 use super::Shared;
@@ -22,7 +22,7 @@ const MAX_WRITE_BYTES: u64 = 261_120;
 pub struct Handler {
     pub(super) shared: Shared,
     line: Line,
-    handles: HashMap<String, Open>,
+    handles: HashMap<SftpHandle, Open>,
     next_handle: u64,
 }
 
@@ -103,9 +103,9 @@ impl Handler {
         self.answer(index, result)
     }
 
-    fn new_handle(&mut self, open: Open) -> String {
+    fn new_handle(&mut self, open: Open) -> SftpHandle {
         self.next_handle += 1;
-        let handle = format!("h{}", self.next_handle);
+        let handle = SftpHandle::from(format!("h{}", self.next_handle));
         self.handles.insert(handle.clone(), open);
         handle
     }
@@ -173,7 +173,7 @@ impl Handler {
         }
     }
 
-    async fn fsync(&self, handle: &str) -> Result<(), Refusal> {
+    async fn fsync(&self, handle: &SftpHandle) -> Result<(), Refusal> {
         let Some(Open::File { path, .. }) = self.handles.get(handle) else { return Err(StatusCode::Failure.into()) };
         if !self.shared.behaviour().fsync {
             return Err(StatusCode::OpUnsupported.into());
@@ -233,7 +233,7 @@ impl russh_sftp::server::Handler for Handler {
         Ok(Handle { id, handle: self.new_handle(Open::File { path, file, mode, read: 0, written: 0 }) })
     }
 
-    async fn close(&mut self, id: u32, handle: String) -> Result<Status, Refusal> {
+    async fn close(&mut self, id: u32, handle: SftpHandle) -> Result<Status, Refusal> {
         let (path, file, mode, read, written) = match self.handles.remove(&handle) {
             Some(Open::File { path, file, mode, read, written }) => (path, file, mode, read, written),
             Some(Open::Directory { .. }) => return Ok(ok(id)),
@@ -255,7 +255,7 @@ impl russh_sftp::server::Handler for Handler {
         Ok(ok(id))
     }
 
-    async fn read(&mut self, id: u32, handle: String, offset: u64, length: u32) -> Result<Data, Refusal> {
+    async fn read(&mut self, id: u32, handle: SftpHandle, offset: u64, length: u32) -> Result<Data, Refusal> {
         let (path, file) = match self.handles.get(&handle) {
             Some(Open::File { path, file, .. }) => (path.clone(), file.clone()),
             _ => return Err(StatusCode::Failure.with_message("no such handle")),
@@ -275,7 +275,7 @@ impl russh_sftp::server::Handler for Handler {
         if data.is_empty() { Err(StatusCode::Eof.into()) } else { Ok(Data { id, data }) }
     }
 
-    async fn write(&mut self, id: u32, handle: String, offset: u64, data: Vec<u8>) -> Result<Status, Refusal> {
+    async fn write(&mut self, id: u32, handle: SftpHandle, offset: u64, data: Vec<u8>) -> Result<Status, Refusal> {
         let (path, file) = match self.handles.get(&handle) {
             Some(Open::File { path, file, mode, .. }) if mode.write => (path.clone(), file.clone()),
             Some(_) => return Err(StatusCode::PermissionDenied.into()),
@@ -317,7 +317,7 @@ impl russh_sftp::server::Handler for Handler {
         Ok(Attrs { id, attrs: self.stat_path(&path).await? })
     }
 
-    async fn fstat(&mut self, id: u32, handle: String) -> Result<Attrs, Refusal> {
+    async fn fstat(&mut self, id: u32, handle: SftpHandle) -> Result<Attrs, Refusal> {
         match self.handles.get(&handle) {
             Some(Open::File { file, .. }) => {
                 Ok(Attrs { id, attrs: file_attributes(self.shared.behaviour().listing, file) })
@@ -355,7 +355,7 @@ impl russh_sftp::server::Handler for Handler {
         Ok(Handle { id, handle: self.new_handle(Open::Directory { names: Some(named?) }) })
     }
 
-    async fn readdir(&mut self, id: u32, handle: String) -> Result<Name, Refusal> {
+    async fn readdir(&mut self, id: u32, handle: SftpHandle) -> Result<Name, Refusal> {
         match self.handles.get_mut(&handle) {
             Some(Open::Directory { names }) => {
                 names.take().map(|files| Name { id, files }).ok_or_else(|| StatusCode::Eof.into())

@@ -23,7 +23,7 @@ pub(crate) fn parse(text: &str) -> Result<Table, RowsFault> {
 /// Creates a reader for the delimiter that is most frequent in the first line of `start`.
 pub(crate) fn reader<R: std::io::Read>(start: &str, file: R) -> csv::Reader<R> {
     let first = start.split(['\r', '\n']).find(|line| !line.is_empty()).unwrap_or_default();
-    let delimiter = [b'\t', b';', b','].into_iter().max_by_key(|byte| first.matches(char::from(*byte)).count());
+    let delimiter = (*b"\t;,").into_iter().max_by_key(|byte| first.matches(char::from(*byte)).count());
     csv::ReaderBuilder::new().delimiter(delimiter.unwrap_or(b',')).flexible(true).from_reader(file)
 }
 

@@ -328,7 +328,7 @@ fn in_words(shown: &ShownAnswer, tenant: Option<&str>) -> String {
     let mut lines: Vec<_> =
         facts.into_iter().filter_map(|(label, value)| Some(format!("{label:12} {}", value?))).collect();
     for part in parts {
-        let quoted = part.quoted.as_ref().map(|word| format!(" quotes “{}”", bounded(word, 200))).unwrap_or_default();
+        let quoted = part.quoted.as_ref().map_or_default(|word| format!(" quotes “{}”", bounded(word, 200)));
         let job = part
             .delivery_key
             .as_ref()
@@ -345,7 +345,7 @@ fn in_words(shown: &ShownAnswer, tenant: Option<&str>) -> String {
     }));
     lines.extend(shown.notice_list.as_ref().map(|notices| format!("\n{}", notices.in_words())));
     if answer.needs_person {
-        let tenant = tenant.map(|tenant| format!(" --tenant '{tenant}'")).unwrap_or_default();
+        let tenant = tenant.map_or_default(|tenant| format!(" --tenant '{tenant}'"));
         let (id, rest) = (answer.answer, format!("{tenant} --reason WHY --as YOU"));
         lines.push(if answer.state == AnswerState::Unreadable {
             steps_without_reading(answer, &tenant, &rest)

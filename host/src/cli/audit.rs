@@ -77,7 +77,7 @@ impl Audit {
                 None => String::new(),
             };
             let (actor, target) = (bounded(&entry.actor, 200), bounded(&entry.target, 200));
-            let name = entry.target_name.as_ref().map(|name| format!("{}  ", bounded(name, 200))).unwrap_or_default();
+            let name = entry.target_name.as_ref().map_or_default(|name| format!("{}  ", bounded(name, 200)));
             let stated = audit::statements(entry)
                 .into_iter()
                 .map(|(label, words)| format!("    {label}: {}\n", bounded(words, 500)));

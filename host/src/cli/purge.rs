@@ -102,8 +102,7 @@ impl Purge {
         );
         expired(&mut session, Expiring::Sessions, history).await?;
         let export = export.filter(|_| jobs > 0);
-        let exported =
-            export.as_ref().map(|file| format!(" The history is in {}.", file.display())).unwrap_or_default();
+        let exported = export.as_ref().map_or_default(|file| format!(" The history is in {}.", file.display()));
         let sentence = format!(
             "the history of {}, {} and {}.{exported}{forgotten}",
             counted(jobs, "job"),

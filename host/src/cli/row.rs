@@ -232,7 +232,7 @@ impl RowCommand {
 }
 
 fn story(row: &FoundRow) -> String {
-    let amount = row.amount.as_ref().map(|amount| format!(" Its amount was {amount}.")).unwrap_or_default();
+    let amount = row.amount.as_ref().map_or_default(|amount| format!(" Its amount was {amount}."));
     let mut lines = vec![format!("{}{amount}\n\nIts history in the query {}:", row.sentence, row.query)];
     for entry in &row.story {
         let job = entry.job.filter(|_| entry.kind == StoryKind::File).map(|job| format!(" (job {job})"));

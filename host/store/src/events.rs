@@ -142,7 +142,7 @@ pub async fn advance(pool: &Pool) -> Result<StreamHead, StoreError> {
         history: row.history,
         last: row.last,
         purged_through: row.purged_through,
-        earlier: row.earlier.map(|Json(earlier)| earlier).unwrap_or_default(),
+        earlier: row.earlier.map_or_default(|Json(earlier)| earlier),
     })
 }
 

@@ -60,5 +60,5 @@ pub fn collect() {
 
 /// Renders the metrics in the text format of Prometheus.
 pub fn render() -> String {
-    RECORDER.as_ref().map(PrometheusHandle::render).unwrap_or_default()
+    RECORDER.as_ref().map_or_default(PrometheusHandle::render)
 }

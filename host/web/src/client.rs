@@ -135,7 +135,7 @@ impl Client {
         let plain = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         input.retain(|_, value| !value.is_null());
         let path = route.path_fields().fold(route.path.to_owned(), |path, field| {
-            let value = input.remove(field).map(plain).unwrap_or_default();
+            let value = input.remove(field).map_or_default(plain);
             path.replace(
                 &format!("{{{field}}}"),
                 &percent_encoding::utf8_percent_encode(&value, percent_encoding::NON_ALPHANUMERIC).to_string(),

@@ -209,8 +209,7 @@ async fn fetch<T: DeserializeOwned>(request: reqwest::RequestBuilder) -> Result<
     }
     if !response.status().is_success() {
         let why = serde_json::from_slice::<Refusal>(&body)
-            .map(|refusal| format!(": {} {}", refusal.error, refusal.error_description))
-            .unwrap_or_default();
+            .map_or_default(|refusal| format!(": {} {}", refusal.error, refusal.error_description));
         return Err(format!("{} answered {}{}", response.url(), response.status(), why.trim_end()).into());
     }
     Ok(serde_json::from_slice(&body)?)

@@ -267,5 +267,5 @@ fn set_cookie(site: &Site, name: &str, value: &str, lasts: Duration) -> [(Header
 
 fn parameter(uri: &Uri, name: &str) -> String {
     let mut pairs = url::form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
-    pairs.find(|(key, _)| key == name).map(|(_, value)| value.into_owned()).unwrap_or_default()
+    pairs.find(|(key, _)| key == name).map_or_default(|(_, value)| value.into_owned())
 }

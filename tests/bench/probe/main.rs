@@ -10,7 +10,7 @@ mod options;
 mod table;
 
 #[tokio::main]
-#[expect(clippy::print_stdout, reason = "the figures")]
+#[allow(clippy::print_stdout, reason = "the figures")]
 async fn main() -> anyhow::Result<()> {
     let arguments: Vec<String> = std::env::args().collect();
     let spool = waybill_spool::Spool::open("spool".as_ref())?;

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use proptest::test_runner::{Config, RngSeed, TestCaseResult, TestRunner};
 
-#[expect(clippy::print_stdout, reason = "what a long run did")]
+#[allow(clippy::print_stdout, reason = "what a long run did")]
 pub fn fuzz<S: Strategy>(input: &S, holds: impl Fn(S::Value) -> TestCaseResult) -> anyhow::Result<()> {
     let (first, time, began) =
         (switch("FUZZ_SEED", 1)?, Duration::from_secs(switch("FUZZ_SECONDS", 0)?), Instant::now());

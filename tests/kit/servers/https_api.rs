@@ -9,7 +9,7 @@
 //! | `POST /token` | issues a token to the client `us` |
 //!
 //! It imports a key as often as it is asked to, so that a repeated request shows.
-#![expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failed test")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failed test")]
 
 use std::sync::{Arc, Mutex};
 

@@ -97,7 +97,7 @@ async fn del_10_a_late_acknowledgment_settles_an_unknown_outcome_and_one_about_a
 -> anyhow::Result<()> {
     let partner = Partner::agreed(answering("answers/{key}.txt"), &["answers"]).await?;
     let (one, other) = (partner.deliver("one").await?, partner.deliver("other").await?);
-    let digest = one.expected.as_ref().map(|file| file.sha256.to_string()).unwrap_or_default();
+    let digest = one.expected.as_ref().map_or_default(|file| file.sha256.to_string());
     // The other delivery's acknowledgment appears in its own file and in this delivery's file.
     for name in ["answers/other.txt", "answers/one.txt"] {
         put(&partner.server, name, "ok other\n");

@@ -133,7 +133,7 @@ async fn del_05_plg_01_a_destination_that_is_unchecked_gets_a_full_check_from_it
     assert_eq!(server.names_in("/"), [""; 0], "something is left");
     assert_eq!(server.times_created(&InProcessHost::final_name(id)), 0);
 
-    let digest = host.bundle.destinations.first().map(|one| one.digests.checked.clone()).unwrap_or_default();
+    let digest = host.bundle.destinations.first().map_or_default(|one| one.digests.checked.clone());
     let kept =
         store::latest_check(&host.api, DESTINATION, &digest).await?.ok_or_else(|| anyhow::anyhow!("no check"))?;
     assert_eq!((kept.requested_by.as_str(), kept.problem), ("the-worker", None));

@@ -2,21 +2,25 @@ use std::collections::BTreeMap;
 
 use russh_sftp::client::error::Error;
 use russh_sftp::protocol::{FileAttributes, OpenFlags, StatusCode};
+use tokio::io::AsyncWriteExt;
 use waybill_tests::sftp_raw::{self, Request, request};
 use waybill_tests::sftp_server::{Behaviour, SftpServer, Wire};
 
 use super::client::Client;
 
-/// The unmodified client library ends the session on such a code, which is why the host needs a normaliser.
+/// Asked with raw packets, because the client library reports every such code as 4.
 #[tokio::test]
 async fn kit_wire_sends_a_refusal_with_a_code_above_8() -> anyhow::Result<()> {
+    let script = |asked: &Request| sftp_raw::status(asked.id().unwrap_or_default(), 4, "exists");
+    let (mut client, clients_server) = tokio::io::duplex(4096);
     let wire = Wire { refusal_codes: BTreeMap::from([(request::RENAME, 11)]), ..Wire::default() };
-    let server = SftpServer::start_with(Behaviour::default(), wire).await?;
-    server.put("a", "x")?;
-    server.put("b", "y")?;
-    let client = Client::to(&server).await?;
-    let answer = client.sftp.rename("a", "b").await;
-    assert!(matches!(answer, Err(Error::UnexpectedBehavior(_))), "{answer:?}");
+    tokio::spawn(sftp_raw::serve(wire.between(clients_server), std::sync::Arc::new(script)));
+
+    client.write_all(&sftp_raw::packet(request::INIT, &3_u32.to_be_bytes())).await?;
+    assert_eq!(sftp_raw::read(&mut client).await?.unwrap().kind, request::VERSION);
+    let names = [&9_u32.to_be_bytes()[..], &sftp_raw::string(b"a"), &sftp_raw::string(b"b")].concat();
+    client.write_all(&sftp_raw::packet(request::RENAME, &names)).await?;
+    assert_eq!(sftp_raw::read(&mut client).await?.unwrap().status_code()?, 11);
     Ok(())
 }
 
@@ -32,10 +36,9 @@ async fn kit_wire_leaves_other_answers_alone() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Asked with raw packets, because the client library decodes handles and names lossily.
+/// Asked with raw packets, because the client library decodes names lossily.
 #[tokio::test]
 async fn kit_wire_carries_binary_handles_and_names() -> anyhow::Result<()> {
-    use tokio::io::AsyncWriteExt;
     let script = |asked: &Request| {
         let id = asked.id().unwrap_or_default();
         match asked.kind {

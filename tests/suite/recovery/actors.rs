@@ -336,7 +336,6 @@ pub fn reconciliation(of: Attempt, conclusion: ReconciledOutcome) -> Reconciliat
     }
 }
 
-#[expect(clippy::expect_used, reason = "the words stand beside it")]
 pub fn decision() -> OutcomeDecision {
     OutcomeDecision::new("rosa", "the partner sent its log", "case 4711").expect("all words are there")
 }

@@ -122,7 +122,7 @@ async fn tried(host: &InProcessHost, files: &Files<'_>) -> anyhow::Result<Tried>
         .map(|finding| finding.sentence)
         .collect();
     if form.is_none() {
-        let sentence = against.first().map(String::as_str).unwrap_or_default();
+        let sentence = against.first().map_or_default(String::as_str);
         assert!(sentence.contains("no way to publish a file"), "{}: {against:?}", facts.banner);
     }
     Ok(Tried { facts, check, form })

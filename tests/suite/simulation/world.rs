@@ -144,7 +144,7 @@ impl World {
                 if built.is_ok() {
                     taken.finish(None).await?;
                 }
-                Some(built).filter(|_| taken.wait().is_none())
+                taken.wait().is_none().then_some(built)
             }
         };
         self.steps.push(format!("  job {job}: {luck:?}, built {built:?}"));

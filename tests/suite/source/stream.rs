@@ -130,7 +130,7 @@ async fn source_a_query_that_is_not_described_in_time_is_reported() -> anyhow::R
     let queries = queries(&database, "select n from held where :tenant is not null");
     let described = tokio::time::timeout(wait::BOUND, queries.describe(Duration::from_secs(1))).await?;
     let error = described.into_iter().next().and_then(|described| described.columns.err());
-    let sentence = error.as_ref().map(ToString::to_string).unwrap_or_default();
+    let sentence = error.as_ref().map_or_default(ToString::to_string);
     for part in ["\"rows\"", "within 1 s", "no other session has locked the tables"] {
         assert!(sentence.contains(part), "{sentence}");
     }

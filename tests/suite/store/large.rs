@@ -17,7 +17,6 @@ async fn frequent_statements_read_few_pages_even_with_ten_million_jobs() -> anyh
     measure(&SeededDatabase::on(server.database()).await?, 10_000_000).await
 }
 
-#[expect(clippy::print_stdout, reason = "the figures of docs/reference/sizing.md")]
 async fn measure(db: &SeededDatabase, jobs: u32) -> anyhow::Result<()> {
     let mut connection = db.database.admin().await?.acquire().await?.detach();
     let mut run = async |sql: String| connection.fetch_all(AssertSqlSafe(sql)).await;

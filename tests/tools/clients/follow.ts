@@ -12,7 +12,7 @@ export async function follow(url: string, token: string, destination: string, ke
 
   const job = created.data.job;
   let cursor = 'start';
-  for (let ended = false; !ended; ) {
+  for (let ended = false; !ended;) {
     await new Promise((resolve) => setTimeout(resolve, 200));
     const batch = await client.GET('/v1/events', { params: { query: { job, cursor } } });
     if (batch.error) throw new Error(batch.error.detail);

@@ -58,7 +58,7 @@ pub struct ScheduleSummary {
 impl ScheduleSummary {
     /// The words about days off that follow its pattern and zone, with a blank before them.
     pub fn days_off_in_words(&self) -> String {
-        self.on_day_off.map(|rule| format!(" ({})", rule.in_words())).unwrap_or_default()
+        self.on_day_off.map_or_default(|rule| format!(" ({})", rule.in_words()))
     }
 
     fn of(state: &ScheduleState, of_destination: &[ScheduleState], outdated: &[OutdatedJob], runs: u8) -> Self {

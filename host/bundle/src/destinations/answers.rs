@@ -122,7 +122,7 @@ fn of_reader(
         tie_by: terms.ways_to_tie().to_vec(),
         query,
         accepts_unnamed_rows: terms.accepts_unnamed_rows,
-        finished_values: result.map(|(api, route)| api.several_finished_values(route)).unwrap_or_default(),
+        finished_values: result.map_or_default(|(api, route)| api.several_finished_values(route)),
         quotes_labels: terms.quotes_labels,
         reads_returns: terms.reads_returns,
         reader: terms.reader_name().to_owned(),

@@ -71,7 +71,7 @@ impl WrittenRules {
     }
 
     pub fn counting(&self) -> Counting {
-        self.serial.as_ref().map(|serial| Counting { last: serial.last, reset: serial.reset }).unwrap_or_default()
+        self.serial.as_ref().map_or_default(|serial| Counting { last: serial.last, reset: serial.reset })
     }
 
     /// An error has the invalid key, and the reason.

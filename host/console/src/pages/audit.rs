@@ -187,7 +187,7 @@ fn rows(visit: &Visit<'_>, entry: &AuditEntry) -> Cell {
             let to = visit.within(tenant).rows_link(&search.with("since", &since).with("before", &before).to_string());
             Cell::new("", html! { a href=(to) { (counted(count.unwrap_or_default(), "row")) } })
         }
-        _ => Cell::text(&count.map(|count| counted(count, "row")).unwrap_or_default()),
+        _ => Cell::text(&count.map_or_default(|count| counted(count, "row"))),
     }
 }
 

@@ -32,7 +32,7 @@ pub(super) fn section(visit: &Visit<'_>, history: &JobHistory, zone: Option<&Zon
                 h3 { "Expected" small { "The file that we prepared" } }
                 dl {
                     dt { "Name" } dd { code { (job.file.as_deref().unwrap_or_default()) } }
-                    dt { "Bytes" } dd { (job.bytes.map(number).unwrap_or_default()) }
+                    dt { "Bytes" } dd { (job.bytes.map_or_default(number)) }
                     dt { "SHA-256" } dd { code { (job.sha256.as_deref().unwrap_or_default()) } }
                 }
                 (witness(authorized))

@@ -66,6 +66,6 @@ pub(super) fn linked(visit: &Visit<'_>, figure: &Figure, filter: Option<&str>) -
     let Some((filter, state)) = filter.zip(figure.state).filter(|_| visit.may::<ListRefusedRows>()) else {
         return shown;
     };
-    let zone = visit.parameter("time_zone").map(|name| format!(" zone:{name}")).unwrap_or_default();
+    let zone = visit.parameter("time_zone").map_or_default(|name| format!(" zone:{name}"));
     html! { a href=(visit.rows_link(&format!("{filter}{zone} state:{state}"))) { (shown) } }
 }

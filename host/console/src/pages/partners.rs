@@ -43,7 +43,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
         return Ok(Page::new("Partners", html! {}).with(download(visit, rows)));
     }
     let needs = if all.is_empty() { None } else { Some(visit.ask(ShowAttention {}).await?) };
-    let items = needs.as_ref().map(|needs| attention::items(visit, needs)).unwrap_or_default();
+    let items = needs.as_ref().map_or_default(|needs| attention::items(visit, needs));
     if has_pages {
         // A problem must not be hidden on a later page.
         let troubled: HashSet<_> = items.iter().filter_map(|item| Some(item.about.place()?.1)).collect();
@@ -170,7 +170,7 @@ fn download<'a>(visit: &Visit<'_>, all: impl Iterator<Item = (&'a DestinationSum
             Cell::text(&one.name),
             Cell::text(&one.partner),
             Cell::text(&one.status),
-            Cell::text(&last.map(days_gone_wrong).unwrap_or_default()),
+            Cell::text(&last.map_or_default(days_gone_wrong)),
             Cell::time(visit, last.and_then(|last| last.last_delivered_at)),
             Cell::time(visit, last.and_then(|last| last.next_due_at)),
         ]

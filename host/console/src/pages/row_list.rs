@@ -51,7 +51,7 @@ pub(super) async fn page(visit: &Visit<'_>, search: &str) -> Result<Page> {
 
 fn own_request(visit: &Visit<'_>, filter: &RowFilter) -> ListRows {
     let typed = visit.parameter("order").unwrap_or_default();
-    let order = ORDERS.iter().find(|(name, ..)| *name == typed).map(|(.., order)| *order).unwrap_or_default();
+    let order = ORDERS.iter().find(|(name, ..)| *name == typed).map_or_default(|(.., order)| *order);
     if visit.parameter("format").is_some() {
         return ListRows { order, ..request(visit, filter, MOST_LISTED) };
     }

@@ -103,7 +103,7 @@ pub(super) fn markup(
         let own = [
             name(visit, row, filter),
             Cell::text(line.values.first().map_or("", String::as_str)),
-            Cell::figure(&row.amount.as_ref().map(|amount| money(amount, &row.currency)).unwrap_or_default()),
+            Cell::figure(&row.amount.as_ref().map_or_default(|amount| money(amount, &row.currency))),
             status(visit, row),
             reason(row),
             decisions(visit, line),

@@ -115,7 +115,7 @@ pub(super) async fn tokens(visit: &Visit<'_>) -> Result<Page> {
             })
             .collect();
         let limit = token.grants.destinations().map(|ids| ids.iter().map(name_of).collect::<Vec<_>>().join(", "));
-        let limit = limit.map(|names| format!("; only at {names}")).unwrap_or_default();
+        let limit = limit.map_or_default(|names| format!("; only at {names}"));
         let revoke = Form::new::<RevokeToken>("Revoke", json!({ "id": token.id }))
             .means(&format!("{} immediately loses the use of this token. You cannot undo this.", token.name))
             .reason();

@@ -30,7 +30,7 @@ pub enum Measure {
 impl Measure {
     fn shown(self, value: f64) -> String {
         match self {
-            Self::Count => format!("{value:.0}").parse().map(number).unwrap_or_default(),
+            Self::Count => format!("{value:.0}").parse().map_or_default(number),
             Self::Seconds => duration(value),
         }
     }
@@ -100,7 +100,7 @@ pub fn bars(caption: &str, slots: &[Slot], series: &[Series], measure: Measure) 
             summary { "As a table" }
             table {
                 thead { tr { th { "From" } @for one in series { th.number { (one.name) } } } }
-                @for (at, label) in labels.iter().enumerate() { tr { td { (label) } @for one in series { td.number { (value(one, at).map(shown).unwrap_or_default()) } } } }
+                @for (at, label) in labels.iter().enumerate() { tr { td { (label) } @for one in series { td.number { (value(one, at).map_or_default(shown)) } } } }
             }
         }
     }

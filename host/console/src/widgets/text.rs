@@ -135,10 +135,9 @@ pub fn place_of(visit: &Visit<'_>, action: &Action) -> (String, &'static str) {
         | Action::Reconcile { job, .. }
         | Action::Correct { job, .. }
         | Action::Replace { job, .. } => (visit.job_link(job.id), "Open the job"),
-        Action::Create { destination, .. } => (
-            visit.link("/new", &[("destination", &destination.map(|id| id.to_string()).unwrap_or_default())]),
-            "New job",
-        ),
+        Action::Create { destination, .. } => {
+            (visit.link("/new", &[("destination", &destination.map_or_default(|id| id.to_string()))]), "New job")
+        }
         Action::ListJobs { .. } => (visit.link("/jobs", &[]), "Jobs"),
         Action::ListDestinations { .. } => (visit.link("/partners", &[]), "Partners"),
         Action::AnswerQuestion { destination, .. } | Action::RunNow { destination, .. } => {

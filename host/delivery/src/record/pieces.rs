@@ -70,7 +70,7 @@ impl JobRecord {
         }
         let all: Vec<_> = files.iter().filter_map(|file| Some((file, file.piece.as_ref()?))).collect();
         let (keys, sizes): (Vec<_>, Vec<_>) = all.iter().map(|(_, piece)| (piece.key.clone(), piece.rows)).unzip();
-        let positions = self.taken_rows.get().map(|taken| taken.divide(&sizes)).unwrap_or_default();
+        let positions = self.taken_rows.get().map_or_default(|taken| taken.divide(&sizes));
         let mut outcome = pieces::plan(&self.pool, JobId(self.job), AttemptId(self.attempt), &keys).await?;
         let mut rest = all.into_iter().zip(positions);
         while outcome == PiecesOutcome::Done && rest.len() > 0 {

@@ -62,7 +62,7 @@ pub fn state_in_words(answer: &FetchedAnswer) -> String {
 /// What a part says, such as `partly accepted (PART), 2 rows refused`.
 pub fn result_of_part(part: &AnswerPart) -> String {
     let of_file = part.result.map(|result| {
-        let code = part.code.as_ref().map(|code| format!(" ({})", bounded(code, WORDS))).unwrap_or_default();
+        let code = part.code.as_ref().map_or_default(|code| format!(" ({})", bounded(code, WORDS)));
         format!("{}{code}", result_in_words(result))
     });
     let verb = if part.is_return { "returned" } else { "refused" };
@@ -106,7 +106,7 @@ pub fn part_in_words(part: &AnswerPart) -> String {
 }
 
 fn why_untied(part: &AnswerPart) -> String {
-    let key = |place: usize| part.fitting_keys.get(place).map(|key| format!(" ({key})")).unwrap_or_default();
+    let key = |place: usize| part.fitting_keys.get(place).map_or_default(|key| format!(" ({key})"));
     let jobs = part.fitting_jobs.iter().enumerate().map(|(place, job)| format!("job {job}{}", key(place)));
     let jobs = jobs.collect::<Vec<_>>().join(", ");
     match part.why_untied {
@@ -211,7 +211,7 @@ const fn is_undecided(why: Option<WhyUntied>) -> bool {
 pub fn notice_in_words(notice: &AnswerNotice) -> (String, String) {
     let result = if is_undecided(notice.why_untied) { "unclear" } else { result_in_words(notice.result) };
     let code = in_parentheses(&notice.code);
-    let read_at = notice.changed_at.map(|time| format!(" (read at {time})")).unwrap_or_default();
+    let read_at = notice.changed_at.map_or_default(|time| format!(" (read at {time})"));
     let says = match (&notice.change, notice.job) {
         (Some(ReadingChange::Row { .. }), None) => format!("matches no job now, and does not count{read_at}"),
         (Some(change), _) => change_in_words(change) + &read_at,

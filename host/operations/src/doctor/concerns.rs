@@ -44,10 +44,10 @@ const fn is_counted(kind: &AttentionKind) -> bool {
 
 /// The `tenant` is named only in an installation that has several.
 fn finding(concern: &Concern, tenant: Option<&str>) -> String {
-    let tenant = tenant.map(|tenant| format!(" of {tenant}")).unwrap_or_default();
-    let job = concern.job.map(|job| format!(" (job {job})")).unwrap_or_default();
-    let answer = concern.answer.map(|answer| format!(" (answer {answer})")).unwrap_or_default();
-    let why = concern.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+    let tenant = tenant.map_or_default(|tenant| format!(" of {tenant}"));
+    let job = concern.job.map_or_default(|job| format!(" (job {job})"));
+    let answer = concern.answer.map_or_default(|answer| format!(" (answer {answer})"));
+    let why = concern.why.as_ref().map_or_default(|why| format!(": {why}"));
     // The subject is then a delivery key or the name of a file.
     let is_named = concern.job.or(concern.answer).is_some();
     let subject = if is_named { literal(&concern.subject) } else { concern.subject.clone() };

@@ -40,7 +40,7 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
             // A file can only be refused after it has arrived, so a refusal contradicts nothing.
             Some(receipt) if receipt.answer.as_ref().is_some_and(|answer| answer.kind == AnswerKind::Refused) => {
                 let at = receipt.delivered_at.map(|at| day_and_time(at.0, &record.zone, record.conditions.now));
-                format!("The file had reached {partner}{}.", at.map(|at| format!(" on {at}")).unwrap_or_default())
+                format!("The file had reached {partner}{}.", at.map_or_default(|at| format!(" on {at}")))
             }
             Some(receipt) => format!("This contradicts the recorded outcome: {}", receipt.without_path()),
             None => recorded_beside_an_answer(record).to_owned(),

@@ -86,7 +86,7 @@ impl Cause {
     /// Our own text, followed by a quotation from somebody else.
     fn quoting(own: &str, quoted: Option<&str>) -> Self {
         let quoted = quoted.filter(|text| !text.trim().is_empty());
-        let quoted = quoted.map(|text| format!(": {}", literal(&shortened(text, MOST_WORDS)))).unwrap_or_default();
+        let quoted = quoted.map_or_default(|text| format!(": {}", literal(&shortened(text, MOST_WORDS))));
         Self { sentence: stopped(&format!("{own}{quoted}")), without_values: stopped(own) }
     }
 

@@ -78,8 +78,7 @@ fn cannot_ask(found: &Found) -> bool {
 fn of_evidence(evidence: &Evidence, observer: &str) -> String {
     match evidence {
         Evidence::Baseline { look, temporary, acknowledgments, reported: _, contract } => {
-            let temporary =
-                temporary.as_deref().map(|name| format!(" Its temporary name is {name}.")).unwrap_or_default();
+            let temporary = temporary.as_deref().map_or_default(|name| format!(" Its temporary name is {name}."));
             let old = acknowledgments.as_deref().unwrap_or_default();
             let old = if old.is_empty() {
                 String::new()
@@ -214,8 +213,7 @@ fn seen(look: &Listing) -> String {
         Found::NotVisible { why } if api::ApiRefusal::seen_in(&look.found).is_some() => bounded(why, WORDS),
         Found::Present(entry) => {
             let bytes = entry.bytes.map_or_else(|| "of unknown size".to_owned(), |bytes| format!("of {bytes} bytes"));
-            let digest =
-                look.sha256.map(|digest| format!(", SHA-256 {}", short(&digest.to_string()))).unwrap_or_default();
+            let digest = look.sha256.map_or_default(|digest| format!(", SHA-256 {}", short(&digest.to_string())));
             format!("the host found a file {bytes} at {at}{digest}")
         }
         Found::NotVisible { why } => format!("the server does not let us see {at} ({})", bounded(why, WORDS)),

@@ -282,7 +282,7 @@ impl Record {
         match sending.zip(to_the_partner.strip_suffix('"')) {
             Some((sending, words)) => {
                 let fields = kept_file::reply_fields(&self.conditions).filter(|_| job.id == self.job.id);
-                let fields = fields.map(|fields| format!(" Your API gave it the {fields}.")).unwrap_or_default();
+                let fields = fields.map_or_default(|fields| format!(" Your API gave it the {fields}."));
                 format!("{words} {}{fields}\"", sending.sentence_for_partner(&self.zone, self.conditions.now))
             }
             None => to_the_partner,
@@ -338,7 +338,7 @@ impl Record {
             .conditions
             .serial
             .filter(|serial| *serial > 0 && is_single && is_open && self.conditions.last_serial == Some(*serial))?;
-        let tenant = self.tenant_option.as_ref().map(|name| format!(" --tenant {name}")).unwrap_or_default();
+        let tenant = self.tenant_option.as_ref().map_or_default(|name| format!(" --tenant {name}"));
         Some(format!(
             "The next file gets a new serial number. If the partner expects the number {serial} again, first have them \
              remove this file and their answer, which would be in the way of the new ones. Then set the last \

@@ -91,7 +91,7 @@ fn against(partner: &PartnerSide) -> Option<&PartnerAnswer> {
 /// The steps for a refused file: first a new job, which is possible immediately, and then the steps that deliver the same
 /// key again. `record` is the step that records that the partner does not have the file.
 fn refused(job: &Job, family: &Family, partner: &PartnerSide, record: Step) -> Vec<Step> {
-    let seen = partner.seen_file.map(|seen| format!(" {}", seen.sentence())).unwrap_or_default();
+    let seen = partner.seen_file.map_or_default(|seen| format!(" {}", seen.sentence()));
     let gone = partner.seen_file.is_some_and(|seen| seen.kind == SeenKind::Nothing);
     let mut steps = vec![create(
         job,

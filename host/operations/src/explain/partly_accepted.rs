@@ -98,7 +98,7 @@ pub(crate) fn job_in(family: &Family) -> Option<&Job> {
 /// The refusal of a replacement, or of a decision that the file was not delivered.
 pub(crate) fn refusal(job: &Job, family: &Family) -> OperationError {
     let standing = family.standing(job);
-    let counts = standing.as_ref().map(|standing| format!(" ({})", standing.summary)).unwrap_or_default();
+    let counts = standing.as_ref().map_or_default(|standing| format!(" ({})", standing.summary));
     let accepted = standing.as_ref().map_or("has accepted", has_accepted);
     let message = Message::new(format!(
         "The partner has this file, and {accepted} a part of it{counts}. Sending it again would repeat those rows, so \

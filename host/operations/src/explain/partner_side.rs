@@ -141,7 +141,7 @@ impl AnswerKind {
         let another = |named: &Option<String>, ours: &str| {
             named.as_deref().is_some_and(|named| !named.eq_ignore_ascii_case(ours))
         };
-        let attempt = job.attempt.map(|attempt| attempt.simple().to_string()).unwrap_or_default();
+        let attempt = job.attempt.map_or_default(|attempt| attempt.simple().to_string());
         let for_attempt = acknowledged.attempt.as_ref().map(|attempt| attempt.replace('-', ""));
         if acknowledged
             .key
@@ -151,7 +151,7 @@ impl AnswerKind {
         {
             return None;
         }
-        let sha256 = job.expected.as_ref().map(|file| file.sha256.to_string()).unwrap_or_default();
+        let sha256 = job.expected.as_ref().map_or_default(|file| file.sha256.to_string());
         match acknowledged.says.as_str() {
             "refused" => Some(Self::Refused),
             "duplicate" => Some(Self::Duplicate),

@@ -39,7 +39,7 @@ impl Story {
 
     /// The headline, the whole status, every possible step, and the timeline. `state` is the heading's name for the state.
     pub fn in_full(&self, state: &str) -> String {
-        let checked = self.later_looks.as_ref().map(|looks| format!(" {}", looks.text)).unwrap_or_default();
+        let checked = self.later_looks.as_ref().map_or_default(|looks| format!(" {}", looks.text));
         let decided =
             self.last_decision.as_ref().map(|last| format!("\n\nLast decision: {}", crate::decisions::in_words(last)));
         let decided = decided.unwrap_or_default();

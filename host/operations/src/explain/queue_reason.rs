@@ -56,7 +56,7 @@ pub(super) fn ruled(waits: &JobWaits, destination: &str) -> Option<String> {
         | WaitReason::Rate { .. }
         | WaitReason::Sessions { .. } => {
             let end = waits.iter().filter_map(|(_, wait)| Some(wait.until?.0)).max();
-            let again = end.map(|end| format!(" It is tried again soon after {}.", at(end))).unwrap_or_default();
+            let again = end.map_or_default(|end| format!(" It is tried again soon after {}.", at(end)));
             (waits.first()?.0 == *reason).then(|| format!("{}{again}", wait.sentence))
         }
         WaitReason::Rows(_)

@@ -135,7 +135,7 @@ impl DeliveryReceipt {
         let last = events.iter().rev().find(|event| concludes(event.kind));
         let proof = last.and_then(|last| if is_by_a_person(last) { Some("person") } else { conclusion(last) });
         // The conditions are those of the job that was read, which need not be the one that delivered.
-        let own = Some(&record.conditions).filter(|_| job.id == record.job.id && sending.is_some());
+        let own = (job.id == record.job.id && sending.is_some()).then_some(&record.conditions);
         let kept = own.and_then(|own| own.kept.as_ref());
         let set = record.conditions.set.iter().filter(|set| !set.is_member() && sending.is_some());
         let files: Vec<_> = set
@@ -175,7 +175,7 @@ impl DeliveryReceipt {
             warnings: warnings(record, job, events),
             job: job.id,
             delivery_key: job.delivery_key.clone(),
-            partner: record.destination.as_ref().map(|state| state.partner.clone()).unwrap_or_default(),
+            partner: record.destination.as_ref().map_or_default(|state| state.partner.clone()),
             destination_name: record.destination_name().to_owned(),
             delivered_at: sending.as_ref().map(|sent| Timestamp(sent.at)),
             time_zone: record.zone.name().to_owned(),
@@ -195,8 +195,7 @@ impl DeliveryReceipt {
             token_issued_by: kept.and_then(|kept| kept.token_issued_by.clone()),
             settings_signed_by: (events.iter().rfind(|event| event.kind == EventKind::Claimed))
                 .and_then(|claim| text(claim, "/built_by"))
-                .map(waybill_bundle::signers_in)
-                .unwrap_or_default(),
+                .map_or_default(waybill_bundle::signers_in),
             proof: proof.map(str::to_owned),
             evidence: because(events),
             answer,

@@ -79,7 +79,7 @@ impl Sending {
     }
 
     fn sentence_with(&self, place: &str, zone: &Zone, now: OffsetDateTime) -> String {
-        let rows = self.rows.map(|rows| counted(rows, "row") + ", ").unwrap_or_default();
+        let rows = self.rows.map_or_default(|rows| counted(rows, "row") + ", ");
         format!(
             "We sent it{place} on {} ({rows}{}).",
             day_and_time(self.at, zone, now),

@@ -57,8 +57,8 @@ pub fn cancellation(outcome: CancellationOutcome, found: Status) -> String {
 /// outcome. `because` is the reason that the last conclusion gave.
 pub(super) fn status(job: &Job, because: Option<&str>, queue: &QueueReason<'_>, partner: &PartnerSide) -> String {
     let triggers = partner.triggers.as_ref().map(Unconfirmed::sentences).filter(|said| !said.is_empty());
-    let recorded = recorded(job, because, queue) + &triggers.map(|said| format!(" {said}")).unwrap_or_default();
-    let seen = partner.seen_file.map(|seen| format!(" {}", seen.sentence())).unwrap_or_default();
+    let recorded = recorded(job, because, queue) + &triggers.map_or_default(|said| format!(" {said}"));
+    let seen = partner.seen_file.map_or_default(|seen| format!(" {}", seen.sentence()));
     let answered = |answer: &PartnerAnswer| format!("The partner {} {}", answer.kind.verb(), answer.source());
     match (&partner.answer, partner.awaited) {
         (Some(answer), _) if answer.contradicts_the_record => {
@@ -69,8 +69,8 @@ pub(super) fn status(job: &Job, because: Option<&str>, queue: &QueueReason<'_>, 
         }
         (Some(answer), _) => format!("{recorded} {}.{seen}", answered(answer)),
         (None, awaited) => {
-            let awaited = awaited.map(|awaited| format!(" {}", awaited.sentence())).unwrap_or_default();
-            let alert = partner.alert.as_ref().map(|alert| alert.sentence() + " ").unwrap_or_default();
+            let awaited = awaited.map_or_default(|awaited| format!(" {}", awaited.sentence()));
+            let alert = partner.alert.as_ref().map_or_default(|alert| alert.sentence() + " ");
             let recorded = if matches!(partner.alert, Some(Alert::FileChanged(_))) {
                 recorded.replacen("Recorded as delivered.", "Recorded as delivered, on this earlier evidence:", 1)
             } else {

@@ -98,7 +98,7 @@ fn created(job: &Job) -> String {
 }
 
 fn of_cancellation(request: &RecordedCancellation) -> String {
-    let why = request.reason.as_deref().map(|reason| format!(" ({})", quoted(reason, WORDS))).unwrap_or_default();
+    let why = request.reason.as_deref().map_or_default(|reason| format!(" ({})", quoted(reason, WORDS)));
     format!(
         "{} requested a cancellation{why}. {}",
         request.requested_by,
@@ -108,7 +108,7 @@ fn of_cancellation(request: &RecordedCancellation) -> String {
 
 fn of_edit(edit: &RecordedEdit) -> String {
     let version = edit.detail.get("version").and_then(serde_json::Value::as_i64);
-    let version = version.map(|version| format!("; version {version} applies now")).unwrap_or_default();
+    let version = version.map_or_default(|version| format!("; version {version} applies now"));
     format!("{} edited the job{version}.", edit.edited_by)
 }
 
@@ -123,7 +123,7 @@ fn of_event(event: &AttemptEvent) -> String {
     let observer = event.observed_by.as_deref().unwrap_or("somebody");
     match event.kind {
         EventKind::Claimed => {
-            let version = event.version.map(|version| format!(" (version {version})")).unwrap_or_default();
+            let version = event.version.map_or_default(|version| format!(" (version {version})"));
             match text("/built_by").as_str() {
                 "" => format!("Worker {worker} claimed the job{version} and started to build the file."),
                 built_by => format!("Worker {worker} claimed the job{version}. Its file is built by {built_by}."),
@@ -134,8 +134,7 @@ fn of_event(event: &AttemptEvent) -> String {
             let bytes = bytes.map_or_else(|| "an unknown number of".to_owned(), |bytes| bytes.to_string());
             let rows = detail
                 .and_then(|detail| detail.get("rows")?.as_u64())
-                .map(|rows| format!(", {}", crate::words::counted(rows, "row")))
-                .unwrap_or_default();
+                .map_or_default(|rows| format!(", {}", crate::words::counted(rows, "row")));
             format!(
                 "Delivery was authorized: {}, {bytes} bytes, SHA-256 {}{rows}. From here on, it is too late to cancel.",
                 literal(&text("/expected/name")),
@@ -167,8 +166,7 @@ fn of_event(event: &AttemptEvent) -> String {
             let seconds = detail.and_then(|detail| detail.get("backoff_seconds")).and_then(serde_json::Value::as_u64);
             let later = seconds
                 .filter(|seconds| *seconds > 0)
-                .map(|seconds| format!(" It is tried again after {seconds} s."))
-                .unwrap_or_default();
+                .map_or_default(|seconds| format!(" It is tried again after {seconds} s."));
             format!("The worker returned the job to the queue, with nothing sent: {}{later}", stopped(&text("/why")))
         }
         EventKind::RequeuedByRecovery => {

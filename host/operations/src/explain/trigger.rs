@@ -109,7 +109,7 @@ fn answers(puts: &[AuxiliaryPut]) -> Vec<File> {
 /// The triggers of the attempt's contract for which no upload is on record.
 fn never_put(job: &Job, events: &[AttemptEvent], puts: &[AuxiliaryPut]) -> Vec<File> {
     let (Some(contract), Some(expected)) = (contract(job, events), &job.expected) else { return Vec::new() };
-    let attempt = job.attempt.map(|attempt| attempt.to_string()).unwrap_or_default();
+    let attempt = job.attempt.map_or_default(|attempt| attempt.to_string());
     let parts = Parts { key: partner_key(&job.delivery_key), attempt: &attempt, final_name: &expected.name };
     let triggers = contract.auxiliary.iter().filter(|auxiliary| auxiliary.trigger).map(|auxiliary| &auxiliary.name);
     triggers

@@ -72,7 +72,7 @@ impl Record {
                 && self.withholds_rows()
                 && self.recorded_state().has_ended_undelivered()
                 && self.state_with_rows() == Some(FileState::RowsRefused),
-            delivered_files: set.filter(|_| self.stops_its_set()).map(FileSet::delivered_part).unwrap_or_default(),
+            delivered_files: set.filter(|_| self.stops_its_set()).map_or_default(FileSet::delivered_part),
             is_retired: !is_enabled && crate::destinations::is_retired(pool, job.destination).await?,
             has_next_run: is_enabled
                 && terms.is_some_and(|terms| terms.rules.pointer("/schedules/0").is_some())

@@ -76,7 +76,7 @@ async fn approve_kept_file(
     Err(match written.await.map_err(|error| OperationError::of_write(error, Action::Explain(job)))? {
         Approval::Approved => {
             let what = set.filter(|set| !set.is_member()).map_or("the file", |_| "the files of the set");
-            let checksum = checksum.or(conditions.checksum_to_approve).map(String::from).unwrap_or_default();
+            let checksum = checksum.or(conditions.checksum_to_approve).map_or_default(String::from);
             return Ok(format!("Exactly {what} with the checksum {checksum} will be sent."));
         }
         Approval::NotWaiting => match set.filter(|set| set.is_member()).and_then(|set| set.files.last()) {

@@ -112,8 +112,7 @@ async fn close(pool: &Pool, found: &Record, request: &GiveUpRequest) -> Result<(
     let resends_rows = decision == Some(RowsDecision::AllOwed);
     let is_about_refusals = is_about_refusals(found, &facts) && !resends_rows;
     let mut rows = if resends_rows && facts.has_only_refusals_left() { 0 } else { facts.at_stake().count };
-    let mut effect =
-        decision.filter(|_| rows > 0 || !resends_rows).map(|one| effect(found, &facts, one)).unwrap_or_default();
+    let mut effect = decision.filter(|_| rows > 0 || !resends_rows).map_or_default(|one| effect(found, &facts, one));
     if !is_about_refusals {
         effect += &delivered_part(&facts, resends_rows);
     }
@@ -159,7 +158,7 @@ async fn close(pool: &Pool, found: &Record, request: &GiveUpRequest) -> Result<(
     decisions::hold_rows_of(pool, job.id, false).await?;
     let own = store::job_conditions(pool, job.id).await?.set.and_then(|set| set.files.last().map(|file| file.job));
     let release = order::release_turn(pool, own.unwrap_or(job.id), by).await?;
-    let turn = release.map(|serial| format!(" Later jobs can continue.{}", serial_after(serial))).unwrap_or_default();
+    let turn = release.map_or_default(|serial| format!(" Later jobs can continue.{}", serial_after(serial)));
     let first = if found.job.status == Status::Completed {
         "The file remains recorded as delivered."
     } else {

@@ -68,7 +68,7 @@ fn is_released_by_change(found: &Record) -> bool {
 }
 
 pub(super) fn effect(found: &Record, facts: &Delivery, decision: RowsDecision) -> String {
-    let owed = found.rows.as_ref().map(|rows| rows.owed.clone()).unwrap_or_default();
+    let owed = found.rows.as_ref().map_or_default(|rows| rows.owed.clone());
     let rows = subject(found, facts);
     let mut text = match decision {
         _ if facts.at_stake().is_empty() && !facts.delivered_files.is_empty() => return String::new(),

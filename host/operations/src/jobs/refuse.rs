@@ -20,7 +20,7 @@ pub(super) async fn refuse(
     let facts = Box::pin(found.facts(pool, Reach::OwnFiles)).await?;
     let decision = found.withholds_rows().then_some(RowsDecision::Held);
     let refused = GivenUp { job, dry_run: request.dry_run, decision, rows: facts.at_stake().count };
-    let effect = decision.map(|decision| effect(found, &facts, decision)).unwrap_or_default();
+    let effect = decision.map_or_default(|decision| effect(found, &facts, decision));
     let attention = "The delivery needs attention until it is retried, or an operator gives it up.";
     if request.dry_run {
         return Ok((refused, format!("Nothing was changed. This would refuse the file. {attention}{effect}")));

@@ -204,7 +204,7 @@ async fn describe(pool: &Pool, created: JobRef) -> Result<(CreatedResend, String
     let resend = CreatedResend {
         job: created,
         delivery_key: job.delivery_key,
-        resends: conditions.resends.map(|first| first.job).unwrap_or_default(),
+        resends: conditions.resends.map_or_default(|first| first.job),
         files,
         checksum_to_approve: conditions.checksum_to_approve.filter(|_| waits).map(|checksum| checksum.to_string()),
     };

@@ -203,7 +203,7 @@ fn contents_by_ledger(rows: &RowRules, parameters: &[String]) -> Option<&'static
 
 /// `uses` says whether the queries use the period's start, and its end. The text has no time that moves with the clock.
 fn contents(uses: [bool; 2], start: OffsetDateTime, next: Option<OffsetDateTime>) -> String {
-    let next = |what: &str| next.map(|next| format!(" The scheduled run at {} {what}.", at(next))).unwrap_or_default();
+    let next = |what: &str| next.map_or_default(|next| format!(" The scheduled run at {} {what}.", at(next)));
     let start = at(start);
     let earlier = "Earlier periods are not included, even if their file was not delivered.";
     match uses {

@@ -91,7 +91,7 @@ pub fn describe(examined: &ExaminedBundle) -> Described {
     Described {
         bundle: examined.bundle.clone(),
         manifest: examined.manifest.clone(),
-        contract: examined.manifest.as_ref().map(|manifest| contract_in_words(&manifest.contract)).unwrap_or_default(),
+        contract: examined.manifest.as_ref().map_or_default(|manifest| contract_in_words(&manifest.contract)),
         members: examined.manifest.iter().flat_map(Manifest::members).map(member_in_words).collect(),
         answers: examined.manifest.as_ref().and_then(|manifest| manifest.answers().first()).cloned(),
         other_answers: examined.manifest.iter().flat_map(Manifest::answers).skip(1).cloned().collect(),
@@ -108,7 +108,7 @@ pub fn describe(examined: &ExaminedBundle) -> Described {
             })
             .collect(),
         destinations: examined.destinations.iter().map(DescribedDestination::of).collect(),
-        notes: examined.manifest.as_ref().map(Manifest::notes).unwrap_or_default(),
+        notes: examined.manifest.as_ref().map_or_default(Manifest::notes),
         problems: (examined.problems.iter().map(ToString::to_string))
             .chain(examined.refused.iter().map(ToString::to_string))
             .collect(),
@@ -130,7 +130,7 @@ impl Described {
             for (index, member) in self.members.iter().enumerate() {
                 line(if index == 0 { "members" } else { "" }, member);
             }
-            for (index, route) in manifest.api().map(ApiTerms::in_words).unwrap_or_default().iter().enumerate() {
+            for (index, route) in manifest.api().map_or_default(ApiTerms::in_words).iter().enumerate() {
                 line(if index == 0 { "routes" } else { "" }, route);
             }
             line("limits", &limits(&manifest.limits));
@@ -171,7 +171,7 @@ fn labeled(label: &str, value: &str) -> String {
 
 fn answers_in_words(answers: &AnswerTerms) -> String {
     let AnswerTerms { name, period_seconds, every_seconds, most_mib, .. } = answers;
-    let signed = answers.signed_by.as_ref().map(|file| format!(", signed by a key in {file}")).unwrap_or_default();
+    let signed = answers.signed_by.as_ref().map_or_default(|file| format!(", signed by a key in {file}"));
     let silence = if answers.accepts_by_silence { "; silence means acceptance" } else { "" };
     let ways: Vec<&str> = answers.ways_to_tie().iter().map(|way| way.code()).collect();
     format!(
@@ -185,7 +185,7 @@ fn answers_in_words(answers: &AnswerTerms) -> String {
 fn member_in_words(member: &Member) -> String {
     let content = match &member.content {
         MemberContent::Data(data) => {
-            let split = data.split.as_ref().map(|split| format!(", {split}")).unwrap_or_default();
+            let split = data.split.as_ref().map_or_default(|split| format!(", {split}"));
             format!("the query {}, built by {}{split}", data.query, data.builder.file)
         }
         MemberContent::List(list) if list.line.is_some() || list.written_by.is_some() => {

@@ -21,7 +21,7 @@ const COUNTED_WITHIN: Duration = Duration::from_mins(2);
 pub(super) fn compare(change: &Change<'_>, tried: &DryRun, plan: &mut DestinationPlan) -> Result<(), OperationError> {
     if let Some(wait) = new_wait(change, tried) {
         let facts = tried.destinations.get(&plan.destination).and_then(|after| after.what_has_changed.as_deref());
-        let facts = facts.and_then(ledger_change::sentence).map(|facts| format!(" {facts}")).unwrap_or_default();
+        let facts = facts.and_then(ledger_change::sentence).map_or_default(|facts| format!(" {facts}"));
         plan.say(Level::Warning, "rows_wait", format!("{}{facts}", wait.sentence()));
     } else if change.before.is_none() && change.new.destination.version().rows.withholds() {
         let sentence = "This destination starts with an empty ledger, so its first file has every row that the query \

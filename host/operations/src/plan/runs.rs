@@ -12,7 +12,7 @@ pub(super) fn compare(tried: &DryRun, plan: &mut DestinationPlan) {
     let (before, after) = (tried.before.schedules_of(plan.destination), tried.after.schedules_of(plan.destination));
     for state in after {
         let (name, old) = (&state.schedule.name, before.iter().find(|old| old.chain == state.chain));
-        let known = old.map(|old| schedules::open_periods(old, before)).unwrap_or_default();
+        let known = old.map_or_default(|old| schedules::open_periods(old, before));
         let mut opened = schedules::open_periods(state, after);
         opened.retain(|new| new.cause != Cause::Due && !known.iter().any(|old| old.start == new.start));
         for period in opened {

@@ -131,8 +131,8 @@ pub fn delivery_cells(delivery: &ForgottenDelivery) -> [String; 6] {
     [
         delivery.destination_name.clone(),
         delivery.file.clone(),
-        delivery.serial.map(|serial| serial.to_string()).unwrap_or_default(),
-        delivery.rows.map(grouped).unwrap_or_default(),
+        delivery.serial.map_or_default(|serial| serial.to_string()),
+        delivery.rows.map_or_default(grouped),
         delivery.published_at.to_string(),
         state.to_owned(),
     ]
@@ -167,8 +167,7 @@ fn request_line(request: &LostRequest) -> String {
         "destination.state_serial" => "partner serial".to_owned(),
         other => other.replace("destination.", "partner ").replace('.', " ").replace('_', "-"),
     };
-    let outcome =
-        request.outcome.as_ref().filter(|code| *code != "Done").map(|code| format!(" ({code})")).unwrap_or_default();
-    let reason = request.reason.as_ref().map(|reason| format!(": {reason:?}")).unwrap_or_default();
+    let outcome = request.outcome.as_ref().filter(|code| *code != "Done").map_or_default(|code| format!(" ({code})"));
+    let reason = request.reason.as_ref().map_or_default(|reason| format!(": {reason:?}"));
     format!("{}  {}: {what}{outcome}, by {}{reason}", request.at, request.about, request.by)
 }

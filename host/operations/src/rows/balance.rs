@@ -117,7 +117,7 @@ fn query_in_words(balanced: &BalancedQuery) -> String {
         format!("{} {}{amounts}", grouped(share.rows), row_words::standing(share.standing))
     };
     let query = if subject == DEFAULT_QUERY { String::new() } else { format!(" (query: {subject})") };
-    let back_to = horizon.map(|horizon| format!(" since {horizon}")).unwrap_or_default();
+    let back_to = horizon.map_or_default(|horizon| format!(" since {horizon}"));
     let counts = shares.iter().map(in_words).collect::<Vec<_>>().join(", ");
     let counts = (!shares.is_empty()).then(|| format!("Balance{back_to}{query}: {counts}."));
     counts.into_iter().chain(notes).collect::<Vec<_>>().join(" ")

@@ -151,8 +151,7 @@ async fn describe(pool: &Pool, row: Candidate<'_>) -> Result<Option<FoundRow>, O
         decisions: &store::decisions::about(pool, &jobs).await?,
     };
     let (story, next_step) = (sources.story(), sources.next_step().filter(|_| !record.is_retired));
-    let destination_name =
-        store::destination_state(pool, record.destination).await?.map(|one| one.name).unwrap_or_default();
+    let destination_name = store::destination_state(pool, record.destination).await?.map_or_default(|one| one.name);
     let with = if key.is_some() { "" } else { "with " };
     let subject = if name.is_empty() {
         format!("This row for {destination_name}")

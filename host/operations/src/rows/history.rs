@@ -177,7 +177,7 @@ pub(super) fn result_in_words(verdict: &VerdictOfRow) -> Option<String> {
         AnswerResult::Refused => "refused it",
     };
     let code = verdict.code.as_ref().filter(|code| !code.is_empty() && says.strip_suffix(" it") != Some(code.as_str()));
-    let code = code.map(|code| format!(" ({})", words::bounded(code, 100))).unwrap_or_default();
+    let code = code.map_or_default(|code| format!(" ({})", words::bounded(code, 100)));
     Some(format!("The partner {says}{code}."))
 }
 

@@ -55,7 +55,7 @@ impl TableLine {
             if row.amount.is_none() && has_rows_amount(&row, from) {
                 let is_number = |amount: &String| amount.parse::<f64>().is_ok_and(f64::is_finite);
                 row.amount = from.amount.as_ref().and_then(own).filter(is_number);
-                row.currency = from.currency.as_ref().map(|name| own(name).unwrap_or(name.clone())).unwrap_or_default();
+                row.currency = from.currency.as_ref().map_or_default(|name| own(name).unwrap_or(name.clone()));
             }
         }
         let values = columns.iter().map(|name| own(name).unwrap_or_default()).collect();

@@ -84,7 +84,7 @@ fn keys_of_reader(destination: &Destination, terms: &AnswerTerms) -> Vec<Finding
         let (stands, sentence) = match keys {
             None => continue,
             Some(Ok(keys)) => {
-                let until = keys.expires.map(until).unwrap_or_default();
+                let until = keys.expires.map_or_default(until);
                 (FindingStatus::Agrees, format!("{rule} {}{until}", keys.fingerprints.join(" or ")))
             }
             Some(Err(error)) => (FindingStatus::Contradicts, error.why),

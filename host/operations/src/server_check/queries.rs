@@ -65,7 +65,7 @@ fn finding(described: Described) -> Finding {
     match described.columns {
         Ok(columns) => {
             let columns: Vec<String> = columns.iter().map(|column| format!("{} {}", column.name, column.of)).collect();
-            let runs = described.conventions.map(|words| format!("; it runs with {words}")).unwrap_or_default();
+            let runs = described.conventions.map_or_default(|words| format!("; it runs with {words}"));
             let sentence = format!("valid; it returns {}{runs}", columns.join(", "));
             Finding { about, stands: FindingStatus::Agrees, sentence, next: None }
         }

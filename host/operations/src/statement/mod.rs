@@ -67,7 +67,7 @@ pub async fn read(
                 "a statement has at most 20,000 deliveries, and this month has more; list its jobs instead",
             )
         })?;
-    let (partner, destination_name) = state.map(|state| (state.partner, state.name)).unwrap_or_default();
+    let (partner, destination_name) = state.map_or_default(|state| (state.partner, state.name));
     Ok(Statement {
         partner,
         destination,
@@ -89,7 +89,7 @@ impl Statement {
     /// Its month or one nearby, in a format of `strftime`.
     pub fn month_after(&self, months: i8, format: &str) -> String {
         let first = first_day(&self.month).and_then(|first| first.checked_add(months.months()).ok());
-        first.map(|first| first.strftime(format).to_string()).unwrap_or_default()
+        first.map_or_default(|first| first.strftime(format).to_string())
     }
 
     /// Such as `Statement for bank, December 2026`.

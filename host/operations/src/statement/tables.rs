@@ -92,7 +92,7 @@ impl Statement {
         let zone = self.zone();
         let line = |one: &StatedDelivery, sum: Option<&AmountSum>, is_first: bool| {
             let (totals, figures) = (&one.totals, &one.totals.figures);
-            let count = |rows: Option<u64>| rows.filter(|_| is_first).map(|rows| rows.to_string()).unwrap_or_default();
+            let count = |rows: Option<u64>| rows.filter(|_| is_first).map_or_default(|rows| rows.to_string());
             let text = |text: Option<&String>| csv::field(text.map_or("", String::as_str));
             // The database wrote these decimals, and a spreadsheet must read them as numbers.
             let decimal = |sum: Option<&String>| sum.cloned().unwrap_or_default();

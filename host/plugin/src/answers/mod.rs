@@ -180,7 +180,7 @@ async fn report_unread(
     content: &SpoolFile,
     findings: &Sender<Vec<Finding>>,
 ) -> Result<(), AnswerError> {
-    let coverage = reading.map(|reading| reading.coverage).unwrap_or_default();
+    let coverage = reading.map_or_default(|reading| reading.coverage);
     let unread = coverage.first_unread(content).await.map_err(|error| AnswerError::Host(error.to_string()))?;
     let Some(at) = unread else { return Ok(()) };
     let reason = format!(

@@ -87,7 +87,7 @@ impl RowFilter {
 
     /// How far the build has read a query.
     pub fn progress(&self, query: &str) -> QueryProgress {
-        self.queries.get(query).map(|filtering| filtering.progress().clone()).unwrap_or_default()
+        self.queries.get(query).map_or_default(|filtering| filtering.progress().clone())
     }
 }
 

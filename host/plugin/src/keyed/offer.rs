@@ -101,7 +101,7 @@ impl RowOffer {
     /// Each row's creation time, or nothing if the query names none. These texts sort by time, and a null is empty.
     pub fn creation_times(&self) -> Vec<&str> {
         let of_rows = |column: usize| self.rows().map(|(batch, at)| batch.text_at(at + column)).collect();
-        self.layout.created.map(of_rows).unwrap_or_default()
+        self.layout.created.map_or_default(of_rows)
     }
 
     /// The names of the columns in the query's `find_by`.

@@ -215,7 +215,7 @@ impl Reader {
             let rows = offer.keys.iter().copied().zip(offer.digests.iter().copied());
             offer.old = rows.filter(|(key, _)| usual.binary_search(&key.as_u64_pair().0).is_err()).unzip();
         }
-        offer.pieces = self.piece_column.map(|column| column.numbers(&batches)).unwrap_or_default();
+        offer.pieces = self.piece_column.map_or_default(|column| column.numbers(&batches));
         self.seen.add(offer.first, &offer.keys).await.map_err(|error| self.filtering.spool_failed(&error))?;
         Ok(RowOffer { batches, layout: self.filtering.layout.get().cloned().unwrap_or_default(), ..offer })
     }

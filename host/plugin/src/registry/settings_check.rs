@@ -270,7 +270,7 @@ async fn try_plugin(
     called.await.map(drop).map_err(|error| {
         let what = if let CallError::Failed { text, .. } = error { text } else { error.to_string() };
         let named = destination.settings.iter().filter_map(|(name, _)| Some((what.find(&format!("{name:?}"))?, name)));
-        (named.min().map(|(_, name)| name.clone()).unwrap_or_default(), what)
+        (named.min().map_or_default(|(_, name)| name.clone()), what)
     })
 }
 

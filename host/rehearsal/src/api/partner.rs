@@ -62,7 +62,7 @@ impl Partner {
             return Some(Reply::new(200, r#"{"access_token": "made-up-token"}"#));
         }
         let chunks = self.terms.chunks(self.file.len() as u64).ok();
-        let values = chunks.map(|chunks| chunks.values(log.chunks.min(chunks.count - 1))).unwrap_or_default();
+        let values = chunks.map_or_default(|chunks| chunks.values(log.chunks.min(chunks.count - 1)));
         // As at a real server, it is the number of bytes that makes a chunk the last one.
         let is_early_chunk = self.terms.commits_last_chunk()
             && chunks

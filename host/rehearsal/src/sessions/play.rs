@@ -107,7 +107,7 @@ pub(crate) async fn replay(
         (None, Some(played)) => report.wrong.extend(changed_conclusions(recorded, played)),
         (None, None) => {}
     }
-    Ok((report, played.map(|played| played.calls).unwrap_or_default()))
+    Ok((report, played.map_or_default(|played| played.calls)))
 }
 
 /// Reports a delivery, without comparing it with a recording.

@@ -143,7 +143,7 @@ async fn observe_and_prove(
 /// Asks the status route, if there is one, about a delivery that does not exist.
 async fn check_api(session: &Session) -> Result<CheckResult, RemoteError> {
     let key = made_up_key();
-    let ids = session.transport.routes().map(|terms| made_up_ids(terms, &key)).unwrap_or_default();
+    let ids = session.transport.routes().map_or_default(|terms| made_up_ids(terms, &key));
     let shows = match session.clone().for_delivery(&key).with_fields(ids).stat(&key).await? {
         Found::Absent => trial_result(true, "it does not know a made-up delivery"),
         Found::Present(_) => trial_result(false, "it claims to have a made-up delivery"),

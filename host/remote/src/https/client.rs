@@ -162,7 +162,7 @@ fn interruption(error: &hyper::Error) -> NoReply {
             "it requires a client certificate that it trusts ({alert:?}); set or correct `client_certificate_file` \
              and `client_key_file` in destinations.toml"
         )),
-        _ => NoReply::Interrupted(format!("{error}{}", cause.map(|cause| format!(": {cause}")).unwrap_or_default())),
+        _ => NoReply::Interrupted(format!("{error}{}", cause.map_or_default(|cause| format!(": {cause}")))),
     }
 }
 

@@ -274,7 +274,7 @@ impl Issuer {
 
     fn rotated(&self) -> NoReply {
         let OAuthClient { url, secret_fields, .. } = &self.settings;
-        let place = secret_fields.get(REFRESH_TOKEN).map(SecretRef::place).unwrap_or_default();
+        let place = secret_fields.get(REFRESH_TOKEN).map_or_default(SecretRef::place);
         NoReply::Misconfigured(format!(
             "{url} rotates refresh tokens, and Waybill cannot store the new one. The token in {place} may be used up, and a host sends it again only after a restart. Ask the partner for a new one that does not rotate, or have another program log in and keep `token_file` current"
         ))

@@ -328,7 +328,7 @@ impl Connector for ApiAccount {
             digested: digested.into_iter().collect(),
             request_keys: self.signing.keys.keys().cloned().collect(),
             checked_identity: Some(serde_json::json!([secret.map(SecretRef::place), status]).to_string()),
-            routes: Some(self.routes.as_deref().map(ApiTerms::in_words).unwrap_or_default()),
+            routes: Some(self.routes.as_deref().map_or_default(ApiTerms::in_words)),
             login,
             ..AccountFacts::default()
         }

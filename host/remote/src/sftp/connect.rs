@@ -135,7 +135,7 @@ impl ConnectContext<'_> {
             ));
         }
         if let Some(status) = events.exit_status.get() {
-            let words = events.stderr.get().map(|text| format!(", saying {text:?}")).unwrap_or_default();
+            let words = events.stderr.get().map_or_default(|text| format!(", saying {text:?}"));
             return self.protocol(format!(
                 "after the login, its SFTP process ended with status {status}{words}; have the partner check the account"
             ));

@@ -25,7 +25,7 @@ pub(super) struct SshEvents {
 impl SshEvents {
     /// The server's login banner, as a clause to append to an error message.
     pub fn notice(&self) -> String {
-        self.notice.get().map(|text| format!("; it says {text:?}")).unwrap_or_default()
+        self.notice.get().map_or_default(|text| format!("; it says {text:?}"))
     }
 }
 

@@ -1,11 +1,11 @@
 //! Repairs SFTP packets between the channel and the client library, so that an unusual reply does not end the session.
 //!
-//! The library knows only the status codes 0 to 8, requires a status to carry its strings, and decodes handles and
-//! names as text. But ProFTPD and MINA reply 11 for "exists", old servers leave the strings out, handles can be any
-//! bytes, and names can have any encoding. The packets are rewritten so that the session can recover the original
-//! values:
+//! The library knows only the status codes 0 to 8, requires a status to carry its strings, and decodes names as text.
+//! But ProFTPD and MINA reply 11 for "exists", old servers leave the strings out, and names can have any encoding. The
+//! packets are rewritten so that the session can recover the original values:
 //! - The raw status code is put, in decimal, into the status's unused language tag.
-//! - A handle that is not text becomes `hex:` and its bytes, and is converted back in requests.
+//! - A handle that is not text becomes `hex:` and its bytes, and is converted back in requests. Only users of the
+//!   released library `waybill`, which exports these functions, still need that.
 //! - A name that is not UTF-8 is percent-escaped, and its unused long name is set to `escaped`. A request to open or
 //!   observe it gets the original bytes back.
 //!
@@ -112,8 +112,8 @@ pub fn request(packet: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// The length that a handle has on the wire.
-pub(super) fn handle_length(handle: &str) -> usize {
-    raw_handle(handle.as_bytes()).map_or(handle.len(), |raw| raw.len())
+pub(super) fn handle_length(handle: &[u8]) -> usize {
+    raw_handle(handle).map_or(handle.len(), |raw| raw.len())
 }
 
 /// The raw code that [`reply`] wrote into a status's language tag.

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use russh_sftp::client::RawSftpSession;
 use russh_sftp::client::error::Error as SftpError;
 use russh_sftp::extensions::HardlinkExtension;
-use russh_sftp::protocol::{FileAttributes, FileMode, Packet, Status, StatusCode};
+use russh_sftp::protocol::{FileAttributes, FileMode, Packet, SftpHandle, Status, StatusCode};
 use tokio::sync::mpsc::Sender;
 use waybill_rules::job::facts::{Entry, Found, Sha256};
 
@@ -344,7 +344,7 @@ impl Inner {
     }
 
     /// Closes a handle that was only read from, and ignores any failure.
-    pub(super) async fn close_quietly(&self, handle: String) {
+    pub(super) async fn close_quietly(&self, handle: SftpHandle) {
         // No reply can arrive on a connection that is down.
         if !self.connection.is_up() {
             return;
@@ -367,7 +367,7 @@ pub(super) fn refused(status: &Status) -> RemoteError {
 }
 
 fn entry(name: String, attributes: &FileAttributes) -> Entry {
-    let kind = attributes.permissions.map(|mode| mode & 0xF000).unwrap_or_default();
+    let kind = attributes.permissions.map_or_default(|mode| mode & 0xF000);
     let kind = match kind {
         kind if kind == FileMode::REG.bits() => "file",
         kind if kind == FileMode::DIR.bits() => "directory",

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{BoxStream, FuturesOrdered};
 use futures::{FutureExt, StreamExt};
-use russh_sftp::protocol::{FileAttributes, OpenFlags};
+use russh_sftp::protocol::{FileAttributes, OpenFlags, SftpHandle};
 use tokio::sync::mpsc::Sender;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -111,7 +111,7 @@ impl Inner {
         flushed.map(drop)
     }
 
-    async fn open_for_long_read(&self, path: String) -> Result<String, RemoteError> {
+    async fn open_for_long_read(&self, path: String) -> Result<SftpHandle, RemoteError> {
         let open = self.transport.raw.open(path, OpenFlags::READ, FileAttributes::empty());
         Ok(self.reply_within("OPEN", self.limits.stall, open).await?.handle)
     }
@@ -187,7 +187,7 @@ impl Inner {
     }
 
     /// The server's umask limits the permissions with which a file is created, so they are set once more.
-    async fn set_mode(&self, handle: &str, attributes: FileAttributes) -> Result<(), RemoteError> {
+    async fn set_mode(&self, handle: &SftpHandle, attributes: FileAttributes) -> Result<(), RemoteError> {
         let Some(mode) = attributes.permissions else { return Ok(()) };
         match self.reply_within("FSETSTAT", self.limits.request, self.transport.raw.fsetstat(handle, attributes)).await
         {
@@ -205,7 +205,7 @@ impl Inner {
     /// Sends the flush, the close and a stat together.
     async fn flush_and_close(
         &self,
-        handle: &str,
+        handle: &SftpHandle,
         observed: Option<String>,
     ) -> Result<Option<FileAttributes>, RemoteError> {
         if !self.connection.is_up() {
@@ -226,14 +226,14 @@ impl Inner {
     /// `all_sent` is dropped when this ends, and for a small file as soon as its last write is sent.
     async fn write_blocks(
         &self,
-        handle: &str,
+        handle: &SftpHandle,
         blocks: BoxStream<'static, Result<Bytes, RemoteError>>,
         window: TransferWindow,
         all_sent: oneshot::Sender<()>,
     ) -> Result<(), RemoteError> {
         let mut all_sent = Some(all_sent);
         let packet = if self.transport.write_length.is_some() { LARGE_PACKET } else { SSH_PACKET };
-        let piece = packet.saturating_sub(WRITE_OVERHEAD + handle_length(handle));
+        let piece = packet.saturating_sub(WRITE_OVERHEAD + handle_length(handle.as_bytes()));
         let piece = self
             .transport
             .write_length
@@ -299,7 +299,7 @@ impl Inner {
     }
 
     /// Asks the server to flush the file. It is no error if the server announces the extension but does not support it.
-    async fn flush(&self, handle: &str) -> Result<(), RemoteError> {
+    async fn flush(&self, handle: &SftpHandle) -> Result<(), RemoteError> {
         if !self.facts.extensions.contains_key("fsync@openssh.com") {
             return Ok(());
         }
@@ -320,7 +320,7 @@ impl Inner {
         }
     }
 
-    async fn read_whole(&self, handle: &str, offset: u64, most: u32) -> Result<Vec<u8>, RemoteError> {
+    async fn read_whole(&self, handle: &SftpHandle, offset: u64, most: u32) -> Result<Vec<u8>, RemoteError> {
         let mut content = Vec::new();
         while content.len() < most as usize {
             let left = u32::try_from(most as usize - content.len()).unwrap_or(u32::MAX);
@@ -339,7 +339,7 @@ impl Inner {
         Ok(content)
     }
 
-    async fn digest(&self, handle: &str, most: u64) -> Result<(Sha256, u64), RemoteError> {
+    async fn digest(&self, handle: &SftpHandle, most: u64) -> Result<(Sha256, u64), RemoteError> {
         let began = Instant::now();
         let mut hash = FileHasher::default();
         let mut bytes: u64 = 0;
@@ -367,7 +367,12 @@ impl Inner {
     }
 
     /// Reads to the end of the file. Past the `expected` size, only one request is in flight.
-    async fn send_pieces(&self, handle: &str, expected: u64, blocks: Sender<Vec<u8>>) -> Result<(), RemoteError> {
+    async fn send_pieces(
+        &self,
+        handle: &SftpHandle,
+        expected: u64,
+        blocks: Sender<Vec<u8>>,
+    ) -> Result<(), RemoteError> {
         let (window, length) = (TransferWindow::for_reading(), self.read_bytes().max(READ_BYTES));
         let (began, mut requested, mut bytes) = (Instant::now(), 0, 0);
         let mut pieces = FuturesOrdered::new();

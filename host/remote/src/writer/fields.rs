@@ -30,7 +30,7 @@ impl Inner {
     }
 
     pub(super) fn kept_fields(&self) -> KeptFields {
-        self.parts.session.transport.routes().map(|terms| terms.recorded(&self.fields())).unwrap_or_default()
+        self.parts.session.transport.routes().map_or_default(|terms| terms.recorded(&self.fields()))
     }
 
     /// Takes the route's fields from an accepted reply. After an error, none of them is known.

@@ -51,7 +51,7 @@ fn alone(named: &File) -> Delivery {
 }
 
 fn steps(plan: Result<Plan, Obstacle>) -> Vec<Step> {
-    plan.map(|plan| plan.steps).unwrap_or_default()
+    plan.map_or_default(|plan| plan.steps)
 }
 
 #[test]

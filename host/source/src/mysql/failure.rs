@@ -64,8 +64,8 @@ pub(super) fn broken_off(query: &str, row: u64, error: &WireError) -> SourceErro
 
 /// The error for a query that ended with warnings. `code` is that of the first.
 pub(super) fn warned(query: &str, code: Option<u16>) -> SourceError {
-    let which = code.map(|code| format!(" {code}")).unwrap_or_default();
-    let meaning = code.and_then(meaning).map(|meaning| format!(" ({meaning})")).unwrap_or_default();
+    let which = code.map_or_default(|code| format!(" {code}"));
+    let meaning = code.and_then(meaning).map_or_default(|meaning| format!(" ({meaning})"));
     SourceError::Refused {
         query: query.to_owned(),
         why: format!(

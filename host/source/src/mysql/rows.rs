@@ -197,7 +197,7 @@ impl Run {
             (Ok(()), false) => (self.decoders.len().saturating_sub(1), TOO_LARGE.to_owned()),
             (Err((at, _)), false) => (at, TOO_LARGE.to_owned()),
         };
-        let column = self.columns.get(at).map(|column| column.name.clone()).unwrap_or_default();
+        let column = self.columns.get(at).map_or_default(|column| column.name.clone());
         Err(SourceError::Unreadable { query: self.query.clone(), row, column, why })
     }
 }

@@ -131,7 +131,7 @@ fn read_row(query: &str, number: u64, row: &Row, decoders: &[Decoder], batch: &m
     let unreadable = |at: usize, why: String| SourceError::Unreadable {
         query: query.to_owned(),
         row: number,
-        column: row.columns().get(at).map(|column| column.name().to_owned()).unwrap_or_default(),
+        column: row.columns().get(at).map_or_default(|column| column.name().to_owned()),
         why,
     };
     let raw = |at: usize| row.try_get::<_, Option<Raw<'_>>>(at).map_err(|error| unreadable(at, error.to_string()));

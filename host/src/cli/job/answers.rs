@@ -85,7 +85,7 @@ impl Answers {
                 rows.values.extend(current.values);
                 report.rows = Some(rows);
             }
-            Err(error) => report.rows_not_shown = Some(why_not_shown(error)?).filter(|_| names_rows),
+            Err(error) => report.rows_not_shown = names_rows.then_some(why_not_shown(error)?),
         }
         let with_notices = report.answered.answers.iter().filter(|part| part.notices > 0);
         let with_records = report.answered.unmatched.iter().filter(|part| part.refused_rows + part.notices > 0);

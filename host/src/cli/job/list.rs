@@ -110,10 +110,10 @@ pub(super) fn listed(jobs: &[JobSummary], zone: &Zone, wide: bool) -> String {
                 job.delivery_key.clone(),
                 state(job),
                 time(job.created_at),
-                job.delivered_at.map(time).unwrap_or_default(),
+                job.delivered_at.map_or_default(time),
                 job.destination_name.clone(),
                 job.file_or_pieces().unwrap_or_default(),
-                job.bytes.map(|bytes| bytes.to_string()).unwrap_or_default(),
+                job.bytes.map_or_default(|bytes| bytes.to_string()),
                 job.created_by.clone(),
                 detail_of_job(job).into_iter().chain(job.reason.as_deref()).collect::<Vec<_>>().join(" "),
             ]
@@ -156,7 +156,7 @@ pub(super) fn listed(jobs: &[JobSummary], zone: &Zone, wide: bool) -> String {
 
 fn state(job: &JobSummary) -> String {
     let answer = job.result().or(job.answer.as_ref().map(|answer| answer.kind.verb()));
-    let answer = answer.map(|words| format!(", {words}")).unwrap_or_default();
+    let answer = answer.map_or_default(|words| format!(", {words}"));
     let order = if job.awaits_standing_order { ", awaits an automatic retry" } else { "" };
     format!("{}{answer}{order}{}", Badge::of_job(job).word, if job.alert.is_some() { " (ALERT)" } else { "" })
 }

@@ -119,7 +119,7 @@ pub(super) async fn explain(backend: &Backend, command: Explain, output: Output)
 
 /// The state as lists name it, with the job's own code, which filters and JSON use.
 fn state(job: &JobSummary) -> String {
-    let detail = detail_of_job(job).map(|detail| format!(". {detail}")).unwrap_or_default();
+    let detail = detail_of_job(job).map_or_default(|detail| format!(". {detail}"));
     format!("{} (code {}){detail}", Badge::of_job(job).word, job.state)
 }
 

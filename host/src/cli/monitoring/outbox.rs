@@ -68,8 +68,7 @@ impl OutboxCommand {
                     let why = entry.last_error_code.clone().or(entry.dead_reason_code.clone()).unwrap_or_default();
                     [entry.message.to_string(), entry.channel.clone(), entry.kind.clone(), why]
                 });
-                let more =
-                    page.next.as_ref().map(|next| format!("\nThere are more: --cursor {next}")).unwrap_or_default();
+                let more = page.next.as_ref().map_or_default(|next| format!("\nThere are more: --cursor {next}"));
                 output.answer(&page, || {
                     if page.items.is_empty() {
                         "none".to_owned()

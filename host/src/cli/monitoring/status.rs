@@ -198,9 +198,9 @@ fn row(file: &DueFile, date: &str, zone: &Zone, Timestamp(now): Timestamp) -> [S
             format!(
                 "Delivered {}{}{}{}",
                 clock(at),
-                theirs.map(|theirs| theirs.strftime(" (%R %Z)").to_string()).unwrap_or_default(),
+                theirs.map_or_default(|theirs| theirs.strftime(" (%R %Z)").to_string()),
                 if file.deadline.is_some_and(|deadline| at > deadline) { ", late" } else { "" },
-                file.standing.as_ref().map(|standing| format!(", {}", standing.summary)).unwrap_or_default()
+                file.standing.as_ref().map_or_default(|standing| format!(", {}", standing.summary))
             )
         }
         (_, _, None) => word.to_owned(),
@@ -228,8 +228,7 @@ fn needs_in_words(items: &[Item<'_>], zone: &Zone, audience: Audience, most: usi
 }
 
 fn next_command(about: About<'_>, audience: Audience) -> String {
-    let tenant =
-        about.place().filter(|_| audience.names_tenants).map(|(id, _)| format!(" --tenant {id}")).unwrap_or_default();
+    let tenant = about.place().filter(|_| audience.names_tenants).map_or_default(|(id, _)| format!(" --tenant {id}"));
     match (about.job(), about) {
         (Some(job), _) => format!("waybill job explain {job}"),
         (None, About::Concern(concern)) if !audience.sees_installation => concern.answer.as_ref().map_or_else(
@@ -261,7 +260,7 @@ fn strip(last: &LastDays, zone: &Zone) -> String {
     let time =
         |at: Option<Timestamp>| at.map_or("none".to_owned(), |at| zone.at(at.0).strftime("%A %-d %B, %R").to_string());
     let punctual = last.punctuality.filter(|all| all.files > 0);
-    let on_time = punctual.map(|all| format!("\nOn time:        {} of {}", all.on_time, all.files)).unwrap_or_default();
+    let on_time = punctual.map_or_default(|all| format!("\nOn time:        {} of {}", all.on_time, all.files));
     format!(
         "Last 30 days:   {}  (+ delivered, X went wrong, ~ unfinished, . nothing sent){on_time}\nLast delivery:  {}\nNext due:       {}",
         last.days.iter().map(|day| mark(day.verdict)).collect::<String>(),

@@ -75,7 +75,7 @@ fn in_words(
     full: bool,
 ) -> String {
     let summary = &profile.summary;
-    let why = summary.why.as_ref().map(|why| format!(", {why}")).unwrap_or_default();
+    let why = summary.why.as_ref().map_or_default(|why| format!(", {why}"));
     let has_one_query = setup.as_ref().is_ok_and(|setup| setup.queries.iter().flatten().count() == 1);
     let of_query = |label: &str, name: &str| if has_one_query { label.to_owned() } else { format!("{label} ({name})") };
     let mut facts: Vec<(String, String)> = Vec::new();

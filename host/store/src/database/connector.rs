@@ -1,12 +1,12 @@
-//! Keeps an sqlx pool pointed at the primary, with the current password.
+//! Keeps an sqlx pool pointed at the primary, with the current password and certificates.
 //!
-//! An sqlx pool knows one server and one password, and has no hook that runs before it connects. So both are brought up
-//! to date here, each time before a connection is taken from it.
+//! An sqlx pool knows one server and one password, reads its certificates once, and has no hook that runs before it
+//! connects. So these are brought up to date here, each time before a connection is taken from it.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use sqlx::pool::PoolConnection;
 use sqlx::postgres::{PgPool, PgPoolOptions};
@@ -36,11 +36,13 @@ struct Known {
     secrets: Option<Secrets>,
     /// The servers according to the last usable URL and password.
     servers: Arc<Servers>,
+    tls_files_modified: Vec<Option<SystemTime>>,
 }
 
 impl Connector {
     pub fn new(pool: PgPool, login: Login, secrets: Secrets, servers: Servers) -> Self {
-        let known = Known { secrets: Some(secrets), servers: Arc::new(servers) };
+        let tls_files_modified = servers.tls_files_modified();
+        let known = Known { secrets: Some(secrets), servers: Arc::new(servers), tls_files_modified };
         Self { pool, login: Arc::new(login), known: Mutex::new(known), was_refused: false.into() }
     }
 
@@ -90,13 +92,13 @@ impl Connector {
         self.pool.acquire().await
     }
 
-    /// Reads the files with the URL and the password again. If they are unusable, for example while one is being
-    /// written, the last values are kept.
+    /// Reads the files with the URL and the password again, and looks for renewed certificates. If they are unusable,
+    /// for example while one is being written, the last values are kept.
     fn refresh(&self) -> Arc<Servers> {
         let mut known = self.known();
-        let read = self.login.secrets();
-        if read.as_ref().ok() != known.secrets.as_ref() {
-            known.secrets = read.as_ref().ok().cloned();
+        let (read, modified) = (self.login.secrets(), known.servers.tls_files_modified());
+        if read.as_ref().ok() != known.secrets.as_ref() || modified != known.tls_files_modified {
+            (known.secrets, known.tls_files_modified) = (read.as_ref().ok().cloned(), modified);
             let login = self.login.role.login();
             match read.and_then(|secrets| self.login.servers(&secrets)) {
                 Ok(servers) => {
@@ -104,8 +106,9 @@ impl Connector {
                     if let Some(server) = servers.all.iter().find(|one| place(one) == last).or(servers.all.first()) {
                         self.pool.set_connect_options(server.clone());
                     }
+                    known.tls_files_modified = servers.tls_files_modified();
                     known.servers = Arc::new(servers);
-                    tracing::info!(login, "new connections use the changed address or password");
+                    tracing::info!(login, "new connections use the changed address, password or certificate");
                 }
                 Err(error) => tracing::warn!(login, %error, "new connections keep the last address and password"),
             }

@@ -50,12 +50,12 @@ impl Login {
             .map_err(|error| sqlx::Error::Configuration(error.into()))?;
         // A command that only shows something may be pointed at a standby on purpose.
         let takes_any = self.role == Role::Reader && address.target == Target::Any && address.servers.len() == 1;
-        let Servers { all, target, within } = Servers::of(address, self.within);
+        let Servers { all, target, within, tls_files } = Servers::of(address, self.within);
         let all = all
             .into_iter()
             .map(|server| server.application_name(&self.application))
             .map(|server| if let Some(password) = &secrets.password { server.password(password) } else { server });
-        Ok(Servers { all: all.collect(), target: if takes_any { Target::Any } else { target }, within })
+        Ok(Servers { all: all.collect(), target: if takes_any { Target::Any } else { target }, within, tls_files })
     }
 }
 

@@ -5,13 +5,13 @@
 //! error. A process also never goes back to an earlier timeline, and asks all servers again before it uses one that has
 //! been restarted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection as _, Executor as _, PgConnection, Row as _};
-use waybill_postgres::{Address, Target, place};
+use waybill_postgres::{Address, Server, Target, place};
 
 /// The pause before a server that has refused a login is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
@@ -28,6 +28,8 @@ pub(crate) struct Servers {
     pub target: Target,
     /// The timeout for connecting to one of them.
     pub within: Duration,
+    /// The certificates and private keys. sqlx reads them only once for each entry of `all`.
+    pub tls_files: BTreeSet<String>,
 }
 
 /// What each new connection must find at its server.
@@ -50,11 +52,17 @@ impl Servers {
     /// sets its own.
     pub fn of(address: Address, within: Duration) -> Self {
         Self {
+            tls_files: address.servers.iter().flat_map(Server::tls_files).cloned().collect(),
             // Poolers refuse start-up parameters that they do not know.
             all: address.servers.into_iter().map(|server| server.options.extra_float_digits(None)).collect(),
             target: if address.target == Target::Any { Target::Primary } else { address.target },
             within: address.connect_timeout.unwrap_or(within),
         }
+    }
+
+    /// When each of `tls_files` was last modified, or `None` if it is missing.
+    pub fn tls_files_modified(&self) -> Vec<Option<SystemTime>> {
+        self.tls_files.iter().map(|file| std::fs::metadata(file).and_then(|about| about.modified()).ok()).collect()
     }
 
     /// The server, if there is no other.

@@ -47,7 +47,7 @@ pub enum ReplacementRefused {
     #[error(
         "the original is {status}{}; only a job that is OutcomeUnknown, or Failed with BuildFailed, \
          AttemptsExhausted or NotDelivered, can be retried",
-        .failure_reason.map(|reason| format!(" ({reason})")).unwrap_or_default()
+        .failure_reason.map_or_default(|reason| format!(" ({reason})"))
     )]
     NotReplaceable { status: Status, failure_reason: Option<FailureReason> },
     #[error(

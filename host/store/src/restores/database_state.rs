@@ -68,7 +68,7 @@ pub async fn database_state(pool: &Pool) -> Result<DatabaseState, StoreError> {
     Ok(DatabaseState {
         system: row.system,
         timeline: row.timeline,
-        held_back: held_back(&row.held.map(|Json(held)| held).unwrap_or_default()),
+        held_back: held_back(&row.held.map_or_default(|Json(held)| held)),
         standing: row.standing,
     })
 }

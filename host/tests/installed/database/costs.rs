@@ -68,7 +68,7 @@ async fn a_job_costs_a_known_number_of_logins_connections_requests_statements_an
     let pings = requests.iter().filter(|(_, action)| *action == Action::RealPath).count();
     // Each login also resolves the directory and makes one stat request for it. tests/suite/delivery/pipelined.rs tests the
     // requests that OpenSSH gets.
-    assert_eq!((requests.len() - pings - logins, stats - logins), (18 * JOBS, 8 * JOBS));
+    assert_eq!((requests.len() - pings - logins, stats - logins), (21 * JOBS, 8 * JOBS));
     assert!(pings < JOBS, "each job has pinged its session");
 
     // A query plan that was made for empty tables must not read the whole backlog for each job. A PostgreSQL session reports

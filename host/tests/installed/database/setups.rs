@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use waybill_tests::certificates::Authority;
 use waybill_tests::installation::ROWS;
 use waybill_tests::services::free_port;
-use waybill_tests::{Database, Installation, Process, released_dump};
+use waybill_tests::{Database, Installation, Process, released_dump, wait};
 
 /// A cluster on loopback that asks for passwords. The role `boss` owns the database `ours`, and the CA certificate is in `ca`.
 struct Cluster {
@@ -148,6 +148,33 @@ async fn a_database_owner_can_set_up_the_roles_and_urls_are_interpreted_as_psql_
         .run(&bound(&url("localhost", "sslmode=require&user=waybill_reader")))
         .says(4, &["QueryRefused", "no TLS", "CBC"]);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_running_host_connects_with_renewed_certificate_files() -> anyhow::Result<()> {
+    let Cluster { installation, port, server, .. } = &Box::pin(Cluster::start()).await?;
+    let waybill = format!(
+        "set -a; . ./logins; WAYBILL_DATABASE_URL='postgres://localhost:{port}/ours?sslmode=verify-full&sslrootcert=ca' exec waybill"
+    );
+    installation.ok(&format!("mkdir out; waybill partner add acme --to out {ROWS} --no-check"));
+    let host = installation.start(&format!("{waybill} serve"))?;
+    host.logs("the bundle is served").await?;
+
+    let authority = Authority::new("renewed")?;
+    let identity = authority.signed(&["localhost"])?;
+    std::fs::write(installation.path("ca"), authority.pem())?;
+    for file in ["pg/data/server.key", "pg/data/server.crt"] {
+        std::fs::write(installation.path(file), format!("{}{}", identity.pem(), identity.key_pem()))?;
+    }
+    let psql = format!("psql -h $PWD/pg -p {port} -U top postgres -Atc");
+    installation.ok(&format!("{psql} 'SELECT pg_reload_conf()'"));
+    server.logs("reloading configuration").await?;
+    let sessions = "FROM pg_stat_activity WHERE usename = 'waybill_worker'";
+    installation.ok(&format!("{psql} \"SELECT pg_terminate_backend(pid, 60000) {sessions}\""));
+    wait::until("the worker to log in again", || async {
+        Ok((installation.ok(&format!("{psql} \"SELECT count(*) {sessions}\"")).stdout.trim() != "0").then_some(()))
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

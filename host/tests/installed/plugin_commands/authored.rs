@@ -400,7 +400,7 @@ fn a_component_is_inspected_without_a_bundle() -> anyhow::Result<()> {
 
 #[test]
 fn a_missing_tool_is_reported_with_what_to_install() -> anyhow::Result<()> {
-    for (language, told) in [("javascript", "npm install --prefix ~/node node@22"), ("python", "python3-venv")] {
+    for (language, told) in [("javascript", "npm install --prefix ~/node node@26"), ("python", "python3-venv")] {
         let bundle = BundleDirectory::empty()?;
         bundle.author("new", &["--language", language])?;
         let failed = bundle.authors("build", &[]).env("PATH", bundle.path()).output()?;
@@ -426,11 +426,11 @@ fn tools_that_are_too_old_are_reported_before_anything_is_installed() -> anyhow:
         (
             "javascript",
             &[("node", "echo v18.20.4"), ("npm", "echo 9.2.0")],
-            &["Node.js 18.20.4 cannot run", "oxc-minify requires ^20.19.0 || >=22.12.0", "node@22", "Debian 12"],
+            &["Node.js 18.20.4 cannot run", "oxc-minify requires ^20.19.0 || >=22.12.0", "node@26", "Debian 12"],
         ),
         (
             "javascript",
-            &[("node", "echo v22.12.0")],
+            &[("node", "echo v26.0.0")],
             &["npm, which JavaScript plugins need, was not found", "on Debian, the package npm"],
         ),
         ("python", &[("python3", "echo 3.8.18")], &["Python 3.8.18", "3.10 or later", "python3-venv"]),

@@ -135,7 +135,7 @@ async fn plg_06_a_plugin_that_asks_for_something_else_fails_the_replay() -> anyh
 
     // If the recording is cut short, the remaining request is reported as an extra one.
     let shorter: Vec<&str> = kept.lines().collect();
-    let shorter = shorter.split_last().map(|(_, before)| before.join("\n")).unwrap_or_default();
+    let shorter = shorter.split_last().map_or_default(|(_, before)| before.join("\n"));
     bundle.write(FILE, &shorter)?;
     let (code, wrong) = replayed(&bundle)?;
     assert_eq!((code, wrong.contains("not in the recording")), (Some(4), true), "{wrong}");

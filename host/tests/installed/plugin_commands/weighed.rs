@@ -15,7 +15,7 @@ fn edit(bundle: &BundleDirectory, file: &str, from: &str, to: &str) -> anyhow::R
 }
 
 fn text(text: Option<&XmlString>) -> String {
-    text.map(|text| text.as_str().to_owned()).unwrap_or_default()
+    text.map_or_default(|text| text.as_str().to_owned())
 }
 
 /// A file that contains its attempt's id differs with every build. That is an error unless the case says `repeatable = false`.

@@ -387,7 +387,7 @@ fn refuse(
     let asked = state.asked_by(&files, &affected);
     let refusals = Refusals::from([(why.clone(), affected)]);
     let logged = old.as_ref().is_some_and(|old| old.contents == contents && old.refusals.keys().eq(refusals.keys()));
-    let (served, kept) = old.map(|old| (old.served, old.kept)).unwrap_or_default();
+    let (served, kept) = old.map_or_default(|old| (old.served, old.kept));
     state.known.insert(directory, BundleState { refusals, contents, served, kept, blocked, suspended, asked, origin });
     if !logged {
         run.report(BundleChange::Refused { bundle, why, serving });

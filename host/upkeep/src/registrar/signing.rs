@@ -128,7 +128,7 @@ impl Signing {
         // A key that counts only because the file is damaged would not count after a restart.
         let allowed = self.settled.as_ref().and_then(|read| read.as_ref().ok()).unwrap_or(&self.allowed);
         for bundle in bundles {
-            let signatures = bundle.signed().map(|signed| signed.counted(allowed)).unwrap_or_default();
+            let signatures = bundle.signed().map_or_default(|signed| signed.counted(allowed));
             for (name, key) in &signatures {
                 for key in [None, Some(key)] {
                     let stays = |(other, its_key): &&(&str, String)| key.map_or(other != name, |key| its_key != key);

@@ -138,7 +138,7 @@ pub(super) fn unprotected(refused: &UncheckedBundle, earlier: &[Arc<Bundle>]) ->
         }
     }
     let asked = asked.into_iter().reduce(|all, next| format!("{all} and {next}"));
-    (destinations, asked.map(|asked| format!("; jobs wait, because the change asks for {asked}")).unwrap_or_default())
+    (destinations, asked.map_or_default(|asked| format!("; jobs wait, because the change asks for {asked}")))
 }
 
 pub(super) struct Compilation {

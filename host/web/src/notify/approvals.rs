@@ -39,7 +39,7 @@ pub(super) fn request(event: &Event, console: &ConsoleAddress) -> Option<Message
             DestinationId(file.destination),
             file.job,
         );
-        let why = one.waits_because.as_ref().map(|why| format!(" {why}")).unwrap_or_default();
+        let why = one.waits_because.as_ref().map_or_default(|why| format!(" {why}"));
         let command = file.job.filter(|_| link.is_none()).map(|job| format!(" (waybill job explain {job})"));
         paragraph(&format!("{}.{why}{}", with_total(subject(file, event), one), command.unwrap_or_default()), link)
     };

@@ -138,8 +138,8 @@ fn of_files(incident: &Incident, event: &Event, console: &ConsoleAddress) -> (St
             file.job,
         );
         let command = file.job.filter(|_| link.is_none()).map(|job| format!(" (waybill job explain {job})"));
-        let outcome = file.outcome.map(|outcome| format!("{}: ", label(outcome))).unwrap_or_default();
-        let how = file.outcome.and_then(detail).map(|detail| format!(". {detail}")).unwrap_or_default();
+        let outcome = file.outcome.map_or_default(|outcome| format!("{}: ", label(outcome)));
+        let how = file.outcome.and_then(detail).map_or_default(|detail| format!(". {detail}"));
         paragraph(&format!("{outcome}{} for {}{}{how}", name(file), partner(file), command.unwrap_or_default()), link)
     };
     let mut paragraphs: Vec<_> = incident.files.iter().map(line).collect();

@@ -103,7 +103,7 @@ fn has_special(text: &[u8], delimiter: u8) -> bool {
         (zeros(delimiter) | zeros(b'"') | zeros(b'\r') | zeros(b'\n')) & (ONES << 7) != 0
     };
     match text.last_chunk() {
-        Some(last) => in_word(last) || text.chunks_exact(8).filter_map(<[u8]>::first_chunk).any(in_word),
+        Some(last) => in_word(last) || text.as_chunks().0.iter().any(in_word),
         None => text.iter().any(|byte| *byte == delimiter || matches!(byte, b'"' | b'\r' | b'\n')),
     }
 }

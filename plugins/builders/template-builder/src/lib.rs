@@ -162,9 +162,9 @@ fn has_unknown_name(error: &minijinja::Error) -> bool {
 }
 
 fn described(error: &minijinja::Error) -> String {
-    let line = error.line().map(|line| format!(", in its line {line}")).unwrap_or_default();
+    let line = error.line().map_or_default(|line| format!(", in its line {line}"));
     let text = error.template_source().zip(error.range()).and_then(|(source, range)| source.get(range));
-    let at = text.map(|text| format!(" at `{text:.60}`")).unwrap_or_default();
+    let at = text.map_or_default(|text| format!(" at `{text:.60}`"));
     let why = std::error::Error::source(error).map(ToString::to_string).or(error.detail().map(str::to_owned));
     format!("the setting {TEMPLATE:?}{line}{at}: {}", why.unwrap_or_else(|| error.kind().to_string()))
 }

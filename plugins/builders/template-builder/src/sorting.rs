@@ -123,7 +123,7 @@ impl<'a> Request<'a> {
 
     fn group(&self, items: Vec<Value>) -> Value {
         let path = self.paths.first().and_then(Option::as_deref);
-        let grouper = items.first().map(|item| key(item, path, &self.default)).unwrap_or_default();
+        let grouper = items.first().map_or_default(|item| key(item, path, &self.default));
         Value::from_object(Group { grouper, list: items.into() })
     }
 }

@@ -123,7 +123,7 @@ impl Table {
             return Ok(());
         }
         let ends_with_result = matches!(self.code, Code::Column(index) if index + 1 == record.fields.len());
-        let last = record.fields.last().map(|word| word.text().to_lowercase()).unwrap_or_default();
+        let last = record.fields.last().map_or_default(|word| word.text().to_lowercase());
         let is_start_of_result =
             !self.result_words.contains(&last) && self.result_words.iter().any(|word| word.starts_with(&last));
         if self.ends_with_line_break {

@@ -22,7 +22,7 @@ pub struct Segment {
 impl Segment {
     /// The text of an element, which is empty if it is missing.
     pub fn text(&self, index: usize) -> String {
-        self.elements.get(index).map(without_line_breaks).unwrap_or_default()
+        self.elements.get(index).map_or_default(without_line_breaks)
     }
 
     /// An element that a finding points to.
@@ -100,7 +100,7 @@ impl<'a> Segments<'a> {
             if end.is_some() || length == 0 {
                 let whole = Word::new(at, bytes);
                 let elements = whole.split(self.separator);
-                let id = elements.first().map(without_line_breaks).unwrap_or_default();
+                let id = elements.first().map_or_default(without_line_breaks);
                 return Ok(Some(Segment { whole, id, elements }));
             }
         }

@@ -336,7 +336,7 @@ fn recurse(depth: u64) -> u64 {
     recurse(black_box(depth + 1)) + frame.iter().sum::<u64>()
 }
 
-#[expect(clippy::panic, reason = "it is what the test asks for")]
+#[allow(clippy::panic, reason = "it is what the test asks for")]
 fn fail_loudly(message: &str) -> ! {
     panic!("{message}")
 }

@@ -202,7 +202,7 @@ fn compute() -> ! {
     }
 }
 
-#[expect(clippy::panic, reason = "it is what the test asks for")]
+#[allow(clippy::panic, reason = "it is what the test asks for")]
 fn fail_loudly(message: &str) -> ! {
     panic!("{message}")
 }

@@ -120,7 +120,7 @@ impl RowChanges {
             _ => format!("{} {how}", grouped(rows)),
         };
         let counts: Vec<_> = counts.into_iter().filter(|(rows, _)| *rows > 0).enumerate().map(in_words).collect();
-        let file = self.other_delivery.as_ref().map(|key| format!(" of “{}”", quoted(key, 200))).unwrap_or_default();
+        let file = self.other_delivery.as_ref().map_or_default(|key| format!(" of “{}”", quoted(key, 200)));
         format!("Since the refused file{file}: {}", counts.join(", "))
     }
 

@@ -209,7 +209,7 @@ async fn changes_since_refusals(
         let other_delivery = Some(refused.delivery_key).filter(|key| *key != job.delivery_key);
         for earlier in rows_of_delivery(pool, uploads, refused.id).await? {
             let Some(new) = tables.iter().find(|table| table.query == earlier.query) else { continue };
-            let row_key = rules.queries.get(&new.query).map(|query| query.row_key.as_slice()).unwrap_or_default();
+            let row_key = rules.queries.get(&new.query).map_or_default(|query| query.row_key.as_slice());
             changes.push(RowChanges::between(&earlier, new, row_key, (refused.id, other_delivery.clone())));
         }
     }

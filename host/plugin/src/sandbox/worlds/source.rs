@@ -122,7 +122,7 @@ impl State {
             return;
         }
         let mut held = std::mem::take(&mut self.table);
-        let held = held.iter_mut().filter_map(|object| object.downcast_mut::<OpenRows>());
+        let held = held.iter_mut().filter_map(|(_, entry)| entry.into_entry_mut().downcast_mut::<OpenRows>());
         for open in std::mem::take(&mut self.dropped_early).iter_mut().chain(held) {
             self.check_for_unread(open).await;
         }

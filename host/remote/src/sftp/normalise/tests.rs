@@ -41,7 +41,7 @@ fn del_12_handles_are_spelt_in_text_and_come_back_as_they_were() {
         let mended = reply(&reported).unwrap().unwrap_or_else(|| reported.clone());
         let spelt = Fields(&mended[5..]).string().unwrap();
         let text = std::str::from_utf8(spelt).unwrap();
-        assert_eq!(handle_length(text), raw.len());
+        assert_eq!(handle_length(text.as_bytes()), raw.len());
         let write = packet(WRITE, &[&2_u32.to_be_bytes(), &string(spelt), &9_u64.to_be_bytes(), &string(b"data")]);
         let wire = packet(WRITE, &[&2_u32.to_be_bytes(), &string(raw), &9_u64.to_be_bytes(), &string(b"data")]);
         assert_eq!(request(&write).unwrap_or(write), wire);

@@ -71,7 +71,7 @@ impl Tally {
         // A report that only confirms receipt may be listed after the decision, and must not replace it.
         let latest = decisions
             .max_by_key(|one| one.counts.accepted.is_some() || one.file_result != Some(AnswerResult::Received));
-        let latest = latest.map(|one| one.counts).unwrap_or_default();
+        let latest = latest.map_or_default(|one| one.counts);
         self.counted_total = reports().filter_map(|one| one.counts.total).max();
         self.counted_accepted = latest.accepted.or(self.counted_total.filter(|total| *total == 0));
         self.counted_refused = reports()

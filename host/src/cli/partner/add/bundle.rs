@@ -177,7 +177,7 @@ impl Draft {
     /// The manifest's `[files]`, and the tables of an example.
     fn further_tables(&self) -> String {
         const FILES: &str = "\n[files]\n";
-        let tables = self.file.example().map(|example| example.manifest_tables(&self.file.options)).unwrap_or_default();
+        let tables = self.file.example().map_or_default(|example| example.manifest_tables(&self.file.options));
         if self.file.public_key.is_none() {
             return tables;
         }

@@ -331,7 +331,7 @@ fn put_in_place(bundle: &Path, file: &str, text: &str) -> anyhow::Result<()> {
 
 impl NewFiles {
     fn new(bundle: &Path, name: &str, environment: Option<Environment>, tenant: &ChosenTenant) -> Self {
-        let environment = environment.map(|one| format!(".{one}")).unwrap_or_default();
+        let environment = environment.map_or_default(|one| format!(".{one}"));
         let mut stem = format!("{DESTINATIONS_FOLDER}/{name}{environment}");
         while bundle.join(format!("{stem}.toml")).exists() {
             stem = format!("{stem}.{}", tenant.typed());

@@ -242,7 +242,7 @@ fn added(draft: &Draft, bundle: &Path, config: &Config, embedded: bool, is_check
         next.push(format!("waybill job create{embedded} --destination {name}{of_tenant}{file}{scope} --as YOU --wait"));
     }
     let answers = draft.file.example().and_then(|example| example.answers_name(&draft.file.options));
-    let mut answers = answers.map(|name| format!("  answers   {name}\n")).unwrap_or_default();
+    let mut answers = answers.map_or_default(|name| format!("  answers   {name}\n"));
     let returns = draft.file.example().and_then(|example| example.returns_in_words(&draft.file.options));
     answers.extend(returns.map(|words| format!("  returns   {words}\n")));
     let uses_tenant = draft.query.as_ref().is_some_and(|query| query.sql.contains(":tenant"));
@@ -258,7 +258,7 @@ fn added(draft: &Draft, bundle: &Path, config: &Config, embedded: bool, is_check
         "\nAdded: {}\n{}{answers}{}  promised  {}\n  kept      {}\n{}Next:\n  {}",
         bundle.display(),
         draft.summary(),
-        tenant.summary(uses_tenant).map(|line| line + "\n").unwrap_or_default(),
+        tenant.summary(uses_tenant).map_or_default(|line| line + "\n"),
         if draft.api.is_some() {
             "the statuses under [api] in partner.toml".to_owned()
         } else {

@@ -141,7 +141,7 @@ impl QueryOptions {
         example: Option<&Example>,
         prompt: Prompt,
     ) -> anyhow::Result<bool> {
-        let needs = example.map(Example::needs).unwrap_or_default();
+        let needs = example.map_or_default(Example::needs);
         if self.table.is_none() && self.sql.is_none() && self.sql_file.is_none() {
             if example.is_some() {
                 prompt.say(&needs);

@@ -93,8 +93,7 @@ fn case(draft: &Draft, extent: Extent) -> anyhow::Result<String> {
     let rows = if example.is_some() { "csv" } else { "jsonl" };
     let calendar =
         example.and_then(|example| example.calendar).map(|(name, _)| format!("calendar.file = \"{name}\"\n"));
-    let expected =
-        example.map(|_| "serial = 1\n".to_owned()).unwrap_or_default() + &calendar.unwrap_or_default() + &expected;
+    let expected = example.map_or_default(|_| "serial = 1\n".to_owned()) + &calendar.unwrap_or_default() + &expected;
     Ok(format!(
         "# For `waybill plugin test`: sample rows, and the expected file name and content.\n\
          key = \"K-1\"\ncreated_at = {CREATED_AT}\n\

@@ -18,7 +18,7 @@ use super::{node, tools};
 use crate::cli::plugin::sources::is_typescript;
 
 /// The second way works with Debian 12's npm, whose own Node.js is too old for the tools.
-const INSTALL: &str = "install it from nodejs.org, or run `npm install --prefix ~/node node@22` and put ~/node/node_modules/node/bin first in PATH (Debian 12's own package is version 18)";
+const INSTALL: &str = "install it from nodejs.org, or run `npm install --prefix ~/node node@26` and put ~/node/node_modules/node/bin first in PATH (Debian 12's own package is version 18)";
 const COMPILER: &str = "node_modules/@bytecodealliance/componentize-js";
 const LOCK: &str = include_str!("../../../../../plugins/javascript/package-lock.json");
 

@@ -49,7 +49,7 @@ pub async fn settle(world: &World) -> anyhow::Result<()> {
         quiet = if open.is_empty() { quiet + 1 } else { 0 };
         Ok((quiet == 3).then_some(()))
     });
-    settled.await.with_context(|| open.last().map(|job| world.acme.explain(text(&job["job"])).said).unwrap_or_default())
+    settled.await.with_context(|| open.last().map_or_default(|job| world.acme.explain(text(&job["job"])).said))
 }
 
 /// Follows docs/guides/operation/restore.md, once the hosts run again.

@@ -92,7 +92,7 @@ impl Pieces {
             Ok(None)
         });
         let explained = |job: &Value| world.acme.explain(text(&job["job"])).said;
-        settled.await.with_context(|| open.last().map(explained).unwrap_or_default())
+        settled.await.with_context(|| open.last().map_or_default(explained))
     }
 
     /// Each order must have arrived once, with all its lines in one file.

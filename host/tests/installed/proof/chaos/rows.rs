@@ -146,7 +146,7 @@ impl Rows {
             Ok(None)
         });
         let explained = |job: &Value| world.acme.explain(text(&job["job"])).said;
-        settled.await.with_context(|| open.last().map(explained).unwrap_or_default())
+        settled.await.with_context(|| open.last().map_or_default(explained))
     }
 
     /// The id and version of each row of the table.

@@ -165,9 +165,7 @@ impl Sets {
             tokio::time::sleep(Duration::from_millis(500)).await;
             Ok(open.is_empty().then_some(()))
         });
-        settled
-            .await
-            .with_context(|| open.last().map(|job| world.acme.explain(text(&job["job"])).said).unwrap_or_default())
+        settled.await.with_context(|| open.last().map_or_default(|job| world.acme.explain(text(&job["job"])).said))
     }
 
     /// Compares what Waybill says with the partner's folder and the order in which files arrived there.

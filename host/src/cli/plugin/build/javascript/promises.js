@@ -39,7 +39,7 @@ export const hasUsedPromises = () => changes > 0;
 
 /** Lets the work end that nothing awaits, and throws the first reason that nothing has handled. */
 export async function finishPromises() {
-  for (let quiet = 0; (unsettled > 0 || unhandled.size > 0) && quiet < QUIET_TURNS; ) {
+  for (let quiet = 0; (unsettled > 0 || unhandled.size > 0) && quiet < QUIET_TURNS;) {
     const before = changes;
     await null;
     quiet = changes === before ? quiet + 1 : 0;
