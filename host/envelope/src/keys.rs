@@ -10,7 +10,7 @@ use pgp::packet::{Signature, SignatureType, SubpacketData};
 use pgp::types::{KeyDetails, Tag};
 use time::OffsetDateTime;
 
-pub(crate) const KINDS: &str = "RSA, Curve 25519 and the NIST curves work; ElGamal and Brainpool do not";
+pub(crate) const KINDS: &str = "RSA, Curve 25519 and the NIST curves work; ElGamal and Brainpool P-512 do not";
 
 /// Why a key cannot be used, and what to do.
 #[derive(Debug, thiserror::Error)]

@@ -152,7 +152,7 @@ impl Client {
                 url.query_pairs_mut().extend_pairs(values.into_iter().map(|value| (&name, plain(value))));
             }
             let request = if route.takes_file {
-                self.http.post(url).header("idempotency-key", format!("\"{key}\""))
+                self.http.post(url).header("idempotency-key", format!("\"{key}\"").into_bytes())
             } else {
                 self.http.get(url)
             };
@@ -162,7 +162,7 @@ impl Client {
         if let Some(tag) = input.remove(IF_MATCH) {
             request = request.header(header::IF_MATCH, plain(tag));
         }
-        request.header("idempotency-key", format!("\"{key}\"")).json(&input)
+        request.header("idempotency-key", format!("\"{key}\"").into_bytes()).json(&input)
     }
 
     fn unavailable(&self, why: &str) -> OperationError {

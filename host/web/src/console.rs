@@ -41,8 +41,9 @@ pub(crate) async fn page(
         Reply::Html { status, text } => (StatusCode::from_u16(status).unwrap_or_default(), Html(text)).into_response(),
         Reply::Csv { name, text } => (
             [
-                (header::CONTENT_TYPE, "text/csv; charset=utf-8"),
-                (header::CONTENT_DISPOSITION, &format!("attachment; filename=\"{name}.csv\"")),
+                (header::CONTENT_TYPE, "text/csv; charset=utf-8".as_bytes()),
+                // As bytes, because a header from a string must be ASCII.
+                (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.csv\"").as_bytes()),
             ],
             text,
         )

@@ -136,7 +136,9 @@ impl StoreClient {
         }
         let request = headers
             .into_iter()
-            .fold(Request::builder().method(method).uri(url), |request, (name, value)| request.header(name, value))
+            .fold(Request::builder().method(method).uri(url), |request, (name, value)| {
+                request.header(name, value.into_bytes())
+            })
             .body(HttpRequestBody::empty())
             .map_err(|error| RemoteError::NotSent { why: format!("the request could not be made: {error}") })?;
         self.0.exchange(request, content).await.map_err(|failure| failure.classify())

@@ -235,7 +235,7 @@ impl Call {
 
     /// An error never quotes the value.
     pub(crate) fn set_header(&mut self, name: &str, value: &str) -> Result<(), RemoteError> {
-        let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
+        let header = HeaderName::try_from(name).ok().zip(HeaderValue::from_bytes(value.as_bytes()).ok());
         let (name, value) = header.ok_or_else(|| invalid(format!("the header {name} must be one line of text")))?;
         self.headers.insert(name, value);
         Ok(())
@@ -335,6 +335,13 @@ const fn invalid(why: String) -> RemoteError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_header_takes_any_line_of_text() {
+        let route = toml::from_str("request = 'GET /'\nheaders = { X-Name = '{name}' }").unwrap();
+        let call = Call::compose(&route, &[("name", "Grüße.csv".to_owned())], ApiRequest::default(), None).unwrap();
+        assert_eq!(call.headers["x-name"].as_bytes(), "Grüße.csv".as_bytes());
+    }
 
     #[test]
     fn plg_04_no_argument_leads_out_of_its_route() {

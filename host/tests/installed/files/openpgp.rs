@@ -95,7 +95,7 @@ async fn keys_are_accepted_or_refused_as_gnupg_does() -> anyhow::Result<()> {
             4,
             "was revoked",
         ),
-        ("key six ed25519 cert never; then_ --quick-add-key $key brainpoolP256r1 encr never".to_owned(), 4, "ElGamal"),
+        ("key six ed25519 cert never; then_ --quick-add-key $key brainpoolP512r1 encr never".to_owned(), 4, "ElGamal"),
     ] {
         gpg(&acme, &format!("{make}; gpg -a --export $key >partners/acme/bank.asc"));
         acme.run("waybill partner check acme").says(code, &[words]);
