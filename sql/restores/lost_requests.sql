@@ -4,9 +4,9 @@
 --
 -- Some audit actions need explaining. `row.release` asks to send rows again, `row.skip` records rows as sent without
 -- sending them, and `row.decide` is a decision on owed rows. `destination.state_serial` sets the last serial number.
--- `job.reconcile` settles an unknown outcome, and `job.correct` changes a known one. Four actions are not requests:
--- `write_off_rows` and `resend_rows` have the rows that a request affected (see write_offs.sql), and `refusing_answer`
--- and `add_answer` describe a partner's answer (see `flag_lost_answers`).
+-- `job.reconcile` settles an unknown outcome, and `job.correct` changes a known one. Five actions are not requests:
+-- `write_off_rows` and `resend_rows` have the rows that a request affected (see write_offs.sql), `refusing_answer`
+-- and `add_answer` describe a partner's answer (see `flag_lost_answers`), and `dispute_outcome` is a check's finding.
 
 CREATE FUNCTION request_line_id(entry bigint, recorded timestamptz) RETURNS uuid LANGUAGE sql IMMUTABLE
     RETURN encode(int8send(entry) || timestamptz_send(recorded), 'hex')::uuid;
@@ -51,7 +51,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                    -- A request (an entry with an `origin`) is copied only if it may have taken effect. A new job is not
                    -- copied once it has been published, because the publish has a line of its own, or if it has turned
                    -- out to have nothing to send.
-                   WHERE action IN ('refusing_answer', 'add_answer', 'write_off_rows', 'resend_rows')
+                   WHERE action IN ('refusing_answer', 'add_answer', 'write_off_rows', 'resend_rows', 'dispute_outcome')
                       OR origin IS NOT NULL
                           AND coalesce(outcome, '') NOT IN ('DryRun', 'LostInRestore')
                           AND CASE
@@ -159,7 +159,7 @@ LANGUAGE sql STABLE AS $$
         CROSS JOIN jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
         LEFT JOIN export_jobs AS job ON job.id = job_id
         WHERE part = 'request'
-          AND action NOT IN ('refusing_answer', 'add_answer', 'write_off_rows', 'resend_rows')
+          AND action NOT IN ('refusing_answer', 'add_answer', 'write_off_rows', 'resend_rows', 'dispute_outcome')
           AND recorded_at > last_acceptance()
     )
     -- Here and below, `coalesce(status IN ('Queued', 'Running'), is_scheduled)` means that the job can still be sent:
@@ -306,6 +306,17 @@ COMMENT ON FUNCTION flag_lost_answers IS
     'Records each lost answer that refused something, withdrew a decision or was added by a person, as an unreadable '
     'answer that needs attention until it is fetched or added again. The partner may have removed the answer, and its '
     'loss would otherwise go unnoticed.';
+
+CREATE FUNCTION restore_disputes() RETURNS void LANGUAGE sql AS $$
+    SELECT announce_contradiction(
+        job_id, detail ->> 'reason', is_refusal => false, may_repeat => false, checked_status => detail ->> 'status'
+    )
+    FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
+    WHERE part = 'request' AND action = 'dispute_outcome' AND recorded_at > last_acceptance()
+$$;
+COMMENT ON FUNCTION restore_disputes IS
+    'Disputes again each outcome that a check of the partner''s server contradicted after the backup. The job would '
+    'otherwise come back as delivered although its file is gone, and no later check may be due.';
 
 CREATE FUNCTION awaits_lost_answer(destination uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN

@@ -42,7 +42,16 @@ BEGIN
               WHERE job_id = of_job AND type = 'job.contradicted' AND detail @> (event_detail - 'delivery_key')
           )
       );
-    RETURN FOUND;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    -- The hosts copy this audit entry to their journals, so that a restore cannot lose what a check of the partner's
+    -- server has found (see `restore_disputes`). Answers have entries of their own.
+    INSERT INTO audit (tenant_id, actor, action, target, detail)
+    SELECT tenant_id, session_user, 'dispute_outcome', id::text, jsonb_build_object('status', status, 'reason', why)
+    FROM export_jobs
+    WHERE id = of_job AND checked_status IS NOT NULL AND NOT is_refusal;
+    RETURN true;
 END $$;
 COMMENT ON FUNCTION announce_contradiction IS
     'Writes the event job.contradicted, and returns whether it did. `why` is the message for people, and `is_refusal` '

@@ -49,6 +49,7 @@ pub use account::handle::Account;
 pub use account::store_address::StoreAddress;
 pub use account::written::{SettingFault, WrittenBucket, WrittenProxy, WrittenSecret};
 pub use check::findings::{Finding, FindingInputs, FindingStatus, contradictions, contradicts_read_back, findings};
+pub use check::flush::check_flush;
 pub use check::folders::CheckFolders;
 pub use check::form::{OPENING_TERMS, choose_form, choose_form_in};
 pub use check::parts::check_parts;

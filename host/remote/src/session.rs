@@ -159,10 +159,13 @@ impl Session {
         self.transport.rename(from, to).await
     }
 
-    /// Asks the server to write the folder of a published name to disk, where it can.
+    /// Asks the server to write the folder of a published name to disk, where it can. A failure says nothing about the
+    /// publish, so it is only logged.
     #[doc(hidden)]
     pub async fn flush_folder_of(&self, name: &str) {
-        self.transport.flush_folder_of(name).await;
+        if let Err(error) = self.transport.flush_folder_of(name).await {
+            tracing::debug!(%error, "the server did not flush the folder of a published file");
+        }
     }
 
     /// Gives a file a second name, which must be free. Some servers confirm the link without creating it.

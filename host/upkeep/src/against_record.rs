@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use waybill_attempt::{OtherAttempts, facts_after_look};
 use waybill_rules::job::evidence::{Acknowledged, Evidence, Receipt};
-use waybill_rules::job::facts::Found;
+use waybill_rules::job::facts::{Found, Listing};
 use waybill_rules::job::on_record::{AttemptOnRecord, Recorded};
 use waybill_rules::job::status::Status;
 use waybill_rules::job::verdict::{Acceptance, GONE_EARLY, PUBLISH_UNDONE, contradiction};
@@ -39,7 +39,8 @@ pub(super) fn against_record(
         | Status::Stopped
         | Status::OutcomeUnknown => return None,
     };
-    let (weighed, since) = attempt.evidence.split_at_checked(attempt.weighed)?;
+    let evidence = without_outdated_sightings(attempt, completed);
+    let (weighed, since) = evidence.split_at_checked(attempt.weighed)?;
     let known = acknowledgments(weighed);
     let agrees = |said: &Acknowledged| !completed && attempt.weighed > 0 && said.says == "refused";
     let mut said = [acknowledgments(since), observation.acknowledgments.clone()].concat();
@@ -57,15 +58,35 @@ pub(super) fn against_record(
         let why = contradiction(completed, &facts).or(missing.filter(|_| completed && gone && unexplained))?;
         Some(Contradiction { why, is_refusal: completed && facts.acceptance == Acceptance::Refused })
     };
-    let now = against(&attempt.evidence, Receipt { acknowledgments: said, ..observation.clone() })?;
+    let now = against(&evidence, Receipt { acknowledgments: said, ..observation.clone() })?;
     (against(weighed, Receipt::default()) != Some(now)).then_some(now)
 }
 
-/// True if the temporary file is there, although an earlier check found it gone.
+/// The attempt's evidence. If a person recorded the file as not delivered after a check had found it gone, what they
+/// had seen under the final name is left out, so that the file's return counts as new evidence.
+fn without_outdated_sightings(attempt: &AttemptOnRecord, completed: bool) -> Vec<Evidence> {
+    let mut evidence = attempt.evidence.clone();
+    let weighed = evidence.get_mut(..attempt.weighed).unwrap_or_default();
+    let mut found = weighed.iter().rev().filter_map(|one| Some(&one.look()?.look.as_ref()?.found));
+    if !completed && found.find(|found| matches!(found, Found::Present(_) | Found::Absent)) == Some(&Found::Absent) {
+        for one in weighed {
+            if let Evidence::Receipt(look) | Evidence::Observation(look) = one {
+                look.look = None;
+            }
+        }
+    }
+    evidence
+}
+
+/// True if the temporary file is there, although an earlier check found it gone. It does not count if the final name
+/// was last seen beside it, because then only the removal of the temporary name was undone.
 fn is_temporary_back(evidence: &[Evidence], observation: &Receipt) -> bool {
-    let mut earlier = evidence.iter().filter_map(|one| one.look()?.temporary.as_ref());
-    observation.temporary.as_ref().is_some_and(|now| matches!(now.found, Found::Present(_)))
-        && earlier.any(|then| then.found == Found::Absent)
+    let is_there = |name: Option<&Listing>| name.is_some_and(|name| matches!(name.found, Found::Present(_)));
+    let earlier = || evidence.iter().filter_map(Evidence::look);
+    let last_seen = earlier().rfind(|then| is_there(then.look.as_ref()));
+    is_there(observation.temporary.as_ref())
+        && earlier().any(|then| then.temporary.as_ref().is_some_and(|name| name.found == Found::Absent))
+        && !last_seen.is_some_and(|then| is_there(then.temporary.as_ref()))
 }
 
 /// True if this check has found an answer that does not confirm the file's arrival, and that the previous check did not

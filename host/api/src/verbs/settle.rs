@@ -82,7 +82,12 @@ impl Operation for Settle {
         } else {
             "A retry or a later file can include them"
         };
-        let owed = (!owed.is_empty()).then(|| format!("The partner is owed {} again. {how}.", wording::rows(owed)));
+        let owed = (!owed.is_empty()).then(|| {
+            format!(
+                "The partner is owed {} again, except any that a later file has delivered. {how}.",
+                wording::rows(owed)
+            )
+        });
         execution.lines.extend(owed);
         if let Some(step) = execution.steps().first() {
             let sentence = execution.note(step, done)?;

@@ -6,6 +6,7 @@ use waybill_rules::job::read_back::{REMEDY, unconfirmed_read};
 use waybill_rules::job::status::Status;
 use waybill_rules::job::verdict::{ANOTHER_FILE, GONE_EARLY, PUBLISH_UNDONE};
 use waybill_store::AttemptEvent;
+use waybill_store::owed::problems::ProblemOfDelivery;
 
 use super::evidence::evidence;
 use super::step::Step;
@@ -15,11 +16,16 @@ use crate::words::{bounded, stopped};
 const WORDS: usize = 400;
 /// Replaces [`GONE_EARLY`] if the host read the file back, because a server may remove a file some time after it was read.
 const GONE_AFTER_READ_BACK: &str = "The delivered file is gone, although the partner agreed to keep it for longer. Waybill had read it back: if their server removes a file some time after its download, that is the cause, and `read_back_mib = 0` prevents it.";
+const CHANGES: [&str; 3] = [ANOTHER_FILE, GONE_EARLY, PUBLISH_UNDONE];
+const CHANGED_EARLIER: &str = "An earlier check found the file gone or changed, so the delivery is disputed.";
 
 #[derive(Debug, Clone)]
 pub enum Alert {
     /// The file of a Completed job is not as it was delivered.
     FileChanged(&'static str),
+    /// An earlier check found that, and its dispute is still open. Since then the file has come back, or a restore has
+    /// lost the evidence.
+    FileChangedEarlier,
     /// The file was there until we read it back.
     VanishedOnRead,
     /// The partner may have sent an acknowledgment. The text says why the host cannot tell.
@@ -38,9 +44,7 @@ impl Alert {
         }
         let was_read_back = looks().any(|look| look.sha256.is_some());
         let latest = receipts.pop()?;
-        let changed = [ANOTHER_FILE, GONE_EARLY, PUBLISH_UNDONE]
-            .into_iter()
-            .find(|text| latest.differences.iter().any(|one| one == text));
+        let changed = CHANGES.into_iter().find(|text| latest.differences.iter().any(|one| one == text));
         if let Some(text) = changed.filter(|_| job.status == Status::Completed) {
             return Some(Self::FileChanged(if text == GONE_EARLY && was_read_back {
                 GONE_AFTER_READ_BACK
@@ -54,8 +58,15 @@ impl Alert {
         Some(Self::AnswerUnknown(stopped(&bounded(&why, WORDS))))
     }
 
+    /// The alert for an open dispute that the latest check does not explain.
+    pub(super) fn of_dispute(job: &Job, problem: &ProblemOfDelivery) -> Option<Self> {
+        let why = problem.contradiction.as_deref()?;
+        (job.status == Status::Completed && CHANGES.contains(&why)).then_some(Self::FileChangedEarlier)
+    }
+
     pub(crate) fn sentence(&self) -> String {
         match self {
+            Self::FileChangedEarlier => format!("ALERT: {CHANGED_EARLIER}"),
             Self::FileChanged(text) => format!("ALERT: {text}"),
             Self::VanishedOnRead => "ALERT: The file was there, and vanished when Waybill read it back. The server may have counted our read as the partner's download.".to_owned(),
             Self::AnswerUnknown(why) => format!("ALERT: The partner's answer is not known: {why}"),
@@ -69,9 +80,10 @@ impl Alert {
                 "The partner's server now has a different file with the same name."
             }
             Self::FileChanged(text) if *text == PUBLISH_UNDONE => {
-                "The file is gone, probably because the partner's server lost power just after the delivery."
+                "The file is gone, and the partner's server has probably lost power just after the delivery."
             }
             Self::FileChanged(_) => "The file is gone, although the partner agreed to keep it for longer.",
+            Self::FileChangedEarlier => CHANGED_EARLIER,
             Self::VanishedOnRead => {
                 "The file disappeared when Waybill downloaded it for verification. The server \
                  may have counted that as the partner's download."
@@ -83,9 +95,10 @@ impl Alert {
 
     pub(super) fn step(&self) -> Step {
         match self {
-            Self::FileChanged(_) => {
-                Step::elsewhere("Ask the partner whether they received the whole file, and what happened to it since.")
-            }
+            Self::FileChanged(_) | Self::FileChangedEarlier => Step::elsewhere(
+                "Ask the partner whether they received the whole file. If they did, give the job up, which only closes \
+                 the dispute. If they did not, settle it as not delivered with `--anyway`, so that it can be sent again.",
+            ),
             Self::VanishedOnRead => Step::elsewhere(&format!(
                 "If their server removes a file once it is downloaded, {REMEDY}, before anything else is sent."
             )),

@@ -15,6 +15,7 @@ use waybill_store::owed::problems::{self, ProblemOfDelivery};
 use waybill_store::rows::of_job::RowsOfJob;
 use waybill_store::{self as store, DestinationState, Pool, StoreError};
 
+use super::alert::Alert;
 use super::changed_query::ChangedQuery;
 use super::{Family, Record, copies, file_set, held, queue_reason, read_partner_side, rows};
 use crate::destinations::disabled_by;
@@ -109,16 +110,21 @@ impl Record {
         let held = held::is_held(pool, &job).await?;
         let changed_query = ChangedQuery::read(pool, &job).await?;
         let waits = waits_of(pool, &job).await?;
+        let problem = common.problems.iter().find(|problem| problem.job == Some(job.id)).cloned();
+        let mut partner = read_partner_side(pool, &job, &family).await?;
+        if partner.alert.is_none() && partner.answer.is_none() {
+            partner.alert = problem.as_ref().and_then(|problem| Alert::of_dispute(&job, problem));
+        }
         Ok(Self {
             held,
             ruled: queue_reason::ruled(&waits, destination.as_ref().map_or("", |state| &state.name)),
             may_have_been_replaced: held::may_have_been_replaced(pool, &job).await?,
-            problem: common.problems.iter().find(|problem| problem.job == Some(job.id)).cloned(),
+            problem,
             rows: common.rows.get(&job.id).cloned(),
             unrefused_copy: copies::unrefused_copy(pool, &job, &conditions).await?,
             member_in_the_way: None,
             purged_at: family.purged_at,
-            partner: read_partner_side(pool, &job, &family).await?,
+            partner,
             destination,
             zone: common.zones.of(TenantId(job.tenant), job.destination),
             tenant_option: common.tenant_options.get(&job.tenant).cloned().flatten(),

@@ -115,6 +115,8 @@ enum Reached {
         answers: Vec<Finding>,
         /// The trial of an upload in parts, if the bundle allows a file that needs one.
         parts: Option<Finding>,
+        /// A note, if the server does not flush the folder of the final names.
+        flush: Option<Finding>,
     },
 }
 
@@ -142,9 +144,10 @@ async fn reach(destination: &Destination, manifest: &Manifest) -> Reached {
     }
     .await;
     let answers = answers::folders(&session, destination).await;
+    let flush = if checked.is_ok() { remote::check_flush(&session, &manifest.names.final_name).await } else { None };
     session.close().await;
     match checked {
-        Ok((check, parts)) => Reached::Proven { facts, check: Box::new(check), answers, parts },
+        Ok((check, parts)) => Reached::Proven { facts, check: Box::new(check), answers, parts, flush },
         Err(error) if !error.is_refusal() => {
             Reached::Nothing { problem: format!("the check was interrupted: {error}"), again: true }
         }
@@ -212,7 +215,7 @@ fn report(
     let (server, seen, problem, findings) = match reached {
         Reached::Nothing { problem, .. } => (None, None, Some(problem), Vec::new()),
         Reached::Server { facts, problem } => (Some(facts), None, Some(problem), Vec::new()),
-        Reached::Proven { facts, check, parts, .. } => {
+        Reached::Proven { facts, check, parts, flush, .. } => {
             let mut found = findings(&FindingInputs {
                 banner: &facts.banner,
                 proof: &check.proof,
@@ -220,7 +223,7 @@ fn report(
                 contract: &manifest.contract,
                 one_folder: manifest.names.one_folder(),
             });
-            found.extend(parts);
+            found.extend(parts.into_iter().chain(flush));
             found.extend(remote::contradicts_read_back(&check.seen, manifest.limits.read_back_bytes()));
             found.extend(state.as_ref().and_then(|state| vanished_delivery(state, manifest)));
             found.extend(manifest.notes().into_iter().map(|sentence| Finding {

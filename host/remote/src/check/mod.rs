@@ -5,6 +5,7 @@
 //! and `findings` compares the result with the contract. `parts` is a further trial, for a file that is uploaded in parts.
 
 pub(crate) mod findings;
+pub(crate) mod flush;
 pub(crate) mod folders;
 pub(crate) mod form;
 pub(crate) mod parts;

@@ -184,14 +184,13 @@ impl Transport for Session {
         self.two_names("posix-rename@openssh.com", from, to, false).await.map(drop)
     }
 
-    async fn flush_folder_of(&self, name: &str) {
+    async fn flush_folder_of(&self, name: &str) -> Result<(), RemoteError> {
         if !self.offers("fsync@openssh.com") {
-            return;
+            let why = "the server does not offer fsync, or `fsync = false` is set".to_owned();
+            return Err(RemoteError::NotSent { why });
         }
         let path = self.path(name.rsplit_once('/').unwrap_or_default().0);
-        if let Err(error) = self.run("fsync", Duration::MAX, |inner| inner.flush_folder(path)).await {
-            tracing::debug!(%error, "the server did not flush the folder of a published file");
-        }
+        self.run("fsync", Duration::MAX, |inner| inner.flush_folder(path)).await
     }
 
     async fn free_bytes(&self) -> Result<Option<u64>, RemoteError> {

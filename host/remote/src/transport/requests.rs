@@ -134,10 +134,11 @@ pub(crate) trait Transport: Lifecycle {
         Err(not_offered(self.capabilities().posix_renames))
     }
 
-    /// Asks the server to write the folder of this name to disk, so that a power failure cannot undo a publish. A failure
-    /// says nothing about the publish, so it is only logged. The default is for a transport that flushes every change
-    /// by itself, or has no such request.
-    async fn flush_folder_of(&self, _name: &str) {}
+    /// Asks the server to write the folder of this name to disk, so that a power failure cannot undo a publish. The
+    /// default is for a transport that flushes every change by itself, or has no such request.
+    async fn flush_folder_of(&self, _name: &str) -> Result<(), RemoteError> {
+        Ok(())
+    }
 
     /// How many bytes this account may still write in the destination's directory, if the server reports that.
     async fn free_bytes(&self) -> Result<Option<u64>, RemoteError> {

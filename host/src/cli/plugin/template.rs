@@ -236,7 +236,10 @@ fn workflow(language: Language) -> String {
             "- run: waybill plugin build .",
         ]
     };
-    include_str!("template/workflow.yml").replace("@BUILD@", &build.map(|line| format!("      {line}")).join("\n"))
+    let node = ["- uses: actions/setup-node@v6", "  with:", "    node-version: 26"];
+    let node = node.into_iter().filter(|_| matches!(language, Language::Javascript | Language::Typescript));
+    let steps: Vec<_> = node.chain(build).map(|line| format!("      {line}")).collect();
+    include_str!("template/workflow.yml").replace("@BUILD@", &steps.join("\n"))
 }
 
 fn readme(language: Language, own: &[World]) -> String {

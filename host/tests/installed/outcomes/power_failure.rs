@@ -2,9 +2,12 @@
 
 use std::sync::{Arc, Mutex};
 
-use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::{KEEPS, flushes_folder, like_openssh};
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, Gate, HardLink, When};
+use waybill_tests::{Process, SftpPartner};
+
+use crate::database::recoveries::{recover, restore};
+use crate::rows::dump_while_stopped;
 
 const ANSWERED: &str = "export_attempt_events WHERE detail ->> 'evidence' = 'publish'";
 const SEEN: &str = "export_attempt_events WHERE detail ->> 'evidence' = 'receipt'";
@@ -54,12 +57,12 @@ async fn a_flush_that_fails_leaves_the_file_delivered_even_if_it_is_collected_at
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_later_check_that_finds_the_temporary_name_again_names_the_power_failure() -> anyhow::Result<()> {
+/// Returns the partner, its host, the job and the temporary name.
+async fn delivered_with_temporary_name_back() -> anyhow::Result<(SftpPartner, Process, String, String)> {
     // This partner has not promised to keep files, so a missing file alone contradicts nothing.
     let acme =
         SftpPartner::new(&["publishes_whole = true\none_name_space = true\nmay_remove_temporaries = true"]).await?;
-    let _host = acme.host().await?;
+    let host = acme.host().await?;
     let upload = acme.hold_close(".part");
     let job = acme.create("a");
     upload.reached().await?;
@@ -68,10 +71,70 @@ async fn a_later_check_that_finds_the_temporary_name_again_names_the_power_failu
     acme.becomes(&job, "Completed").await?;
 
     acme.server.put(&temporary, acme.server.read("a.csv").unwrap())?;
+    Ok((acme, host, job, temporary))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_later_check_that_finds_the_temporary_name_again_names_the_power_failure() -> anyhow::Result<()> {
+    let (acme, _host, job, temporary) = delivered_with_temporary_name_back().await?;
     acme.server.collect("a.csv");
     acme.ok(&format!("waybill job look {job}"));
     acme.tells(&job, "lost power").await?.omits(&["read_back_mib"]);
     acme.run("waybill status").says(4, &["Disputed: acme, a"]);
     assert_eq!(acme.server.names_in("/"), [temporary]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_file_that_was_seen_beside_its_temporary_name_may_be_collected() -> anyhow::Result<()> {
+    let (acme, _host, job, _) = delivered_with_temporary_name_back().await?;
+    acme.ok(&format!("waybill job look {job}")).omits(&["ALERT"]);
+    acme.server.collect("a.csv");
+    acme.ok(&format!("waybill job look {job}")).omits(&["ALERT"]);
+    acme.run("waybill status").says(4, &["The only file due is delivered"]).omits(&["Disputed"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_server_check_notes_a_folder_that_cannot_be_flushed() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    let _host = acme.host().await?;
+    acme.ok("waybill partner check acme").omits(&["flushing"]);
+    acme.server.hook(|event| {
+        (event.when == When::Before && flushes_folder(event)).then(|| Fault::refuse(3, "Permission denied"))
+    });
+    acme.run("waybill partner check acme").says(0, &["note         flushing", "Permission denied"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_file_that_returns_after_it_was_settled_as_not_delivered_is_disputed() -> anyhow::Result<()> {
+    let (acme, _host, job, _) = delivered_with_temporary_name_back().await?;
+    let content = acme.server.read("a.csv").unwrap();
+    acme.server.collect("a.csv");
+    acme.ok(&format!("waybill job look {job}"));
+    acme.ok(&format!("waybill job settle {job} --anyway --outcome not-delivered --reason lost --evidence call"));
+    acme.ok(&format!("waybill job look {job}"));
+    acme.run("waybill status").omits(&["Disputed"]);
+
+    acme.server.put("a.csv", content)?;
+    acme.ok(&format!("waybill job look {job}"));
+    acme.run("waybill status").says(4, &["Disputed: acme, a"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_restore_keeps_the_dispute_of_a_lost_file() -> anyhow::Result<()> {
+    let (acme, host, job, _) = delivered_with_temporary_name_back().await?;
+    let host = dump_while_stopped(&acme, host).await?;
+    acme.server.collect("a.csv");
+    acme.ok(&format!("waybill job look {job}"));
+    acme.until("cat data/journal-*/*.jsonl", "dispute_outcome").await?;
+    host.stop();
+
+    let _host = restore(&acme).await?;
+    recover(&acme);
+    acme.run("waybill status").says(4, &["Disputed: acme, a"]);
+    acme.tells(&job, "An earlier check found the file gone").await?;
     Ok(())
 }

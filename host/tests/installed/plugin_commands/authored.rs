@@ -119,6 +119,7 @@ fn reads_columns_by_name(bundle: &BundleDirectory) -> anyhow::Result<()> {
 /// Runs the workflow's commands of Waybill. Only a build in Rust is reproducible, and can be `--locked`.
 fn passes_its_workflow(bundle: &BundleDirectory, language: &str) -> anyhow::Result<()> {
     let workflow = String::from_utf8(bundle.read(".github/workflows/bundle.yml")?)?;
+    assert_eq!(workflow.contains("node-version: 26"), language.ends_with("script"));
     let mut commands = Vec::new();
     for line in workflow.lines().filter_map(|line| line.trim().strip_prefix("- run: waybill plugin ")) {
         let words: Vec<_> = line.split(' ').collect();

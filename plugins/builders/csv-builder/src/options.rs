@@ -15,7 +15,7 @@
 //! | `encoding` | `utf-8`, `utf-16le`, `utf-16be`, `us-ascii`, `iso-8859-1`, `windows-1252`, or another (see Encodings in the guide to settings) | `utf-8` |
 //! | `compose` | when a letter and its separate accent become one character (NFC): `always`, or `necessary`, which is for a value that the encoding cannot hold otherwise, and with `replace` | `necessary` |
 //! | `replace` | characters to replace in values: `ä=ae, ß=ss, €=EUR`. Write a space, comma, quote or equals sign as its code: `U+00A0=U+0020` | none |
-//! | `bom` | `yes` or `no`: a byte order mark first (only for `utf-8` and `utf-16`) | `no` |
+//! | `bom` | `yes` or `no`: a byte order mark first (only for UTF-8 and UTF-16) | `no` |
 //! | `null` | the text of a missing value | empty |
 //! | `true`, `false` | the texts of booleans | `true`, `false` |
 

@@ -107,7 +107,7 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
     }
     if let Some(later) = later_delivery(record) {
         return Some(format!(
-            "None of its rows are still owed. See the later delivery {}.",
+            "None of its rows are still owed. Those that were due went into the later delivery {}, or had been sent before it.",
             quoted(&later.delivery_key, KEY)
         ));
     }

@@ -8,7 +8,7 @@ use super::facts::{Acceptance, Baseline, Compared, CompetingAttempts, FinalName,
 pub const ANOTHER_FILE: &str = "The file under the final name is not the one recorded as delivered.";
 pub const GONE_EARLY: &str = "The delivered file is gone, although the partner agreed to keep it for longer.";
 pub const PUBLISH_UNDONE: &str = "The delivered file is gone and its temporary name is back, so the partner's server \
-    probably lost power before it had written the final name to disk.";
+    has probably lost power. The partner may have collected the file all the same, so ask them whether they have it.";
 
 /// Describes what contradicts a delivery that is recorded as Completed (if `completed`) or as Failed.
 pub const fn contradiction(completed: bool, facts: &VerdictFacts) -> Option<&'static str> {

@@ -28,7 +28,7 @@ pub(super) struct AccessOptions {
     /// The SSH method that carries the password, for a server that offers both and accepts only one.
     #[arg(long, value_name = "METHOD", value_parser = ["password", "keyboard-interactive"])]
     password_method: Option<String>,
-    /// Do not ask the server to flush files to disk.
+    /// Do not ask the server to flush files to disk. Its power failure can then undo a delivery.
     #[arg(long)]
     no_fsync: bool,
     #[arg(long, value_name = "URL", help = "socks5://[USER@]HOST:PORT or http://[USER@]HOST:PORT")]

@@ -15,7 +15,7 @@ permissions:
 
 jobs:
   test:
-    # This image has rustup, Node.js and Python.
+    # This image has rustup and Python.
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
