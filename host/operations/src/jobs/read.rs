@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_rules::answers::AnswerResult;
 use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
@@ -139,7 +140,9 @@ async fn summaries(pool: &Pool, found: &[Job]) -> Result<Vec<JobSummary>, Operat
         }
         // `standing` sums up all answers that a reader has read. `answer`, below, also covers acknowledgments.
         summary.standing = standings.of(job.id);
-        if noteworthy.contains(&job.id) {
+        // A refusal reaches the job's events only with the next check of the server, and must be shown before that.
+        let is_refused = standings.of_file(job.id).is_some_and(|own| own.result == Some(AnswerResult::Refused));
+        if is_refused || noteworthy.contains(&job.id) {
             // Only a job that reached the publish fence can have an acknowledgment.
             let events = if job.publish_intended_at.is_some() { events } else { &[] };
             summary.answer = explain::PartnerAnswer::with_standing(job, events, standings.of_file(job.id));
