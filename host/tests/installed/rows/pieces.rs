@@ -283,7 +283,7 @@ async fn only_downloaders_see_the_values_and_amounts_of_pieces_and_their_names_s
             .said,
     );
     has_no_content(&as_clerk("job give-up mon --rows owed --reason phoned --dry-run").says(0, &["1 row"]).said);
-    acme.run("waybill audit --action resend").says(0, &["8,765.43"]);
+    acme.run("waybill audit --action resend").says(0, &[if sent == "mon-p2" { "8,765.43" } else { "4,321.99" }]);
     as_clerk("job list --search ANAR").omits(&["mon-p1"]);
     acme.client("dora --role downloader").get(&format!("/v1/jobs/{sent}/receipt")).is(200, &[name, amount]);
 
