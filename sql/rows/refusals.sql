@@ -134,6 +134,6 @@ COMMENT ON FUNCTION refusals_of_job IS
     'delivered (the partner has it from another file) or disputed (the partner may have it, and a person has closed '
     'the matter). `part_id` and `number` name the finding, and `number` is '
     'null if the row was refused with its file. is_current means that the row still counts as sent by this file, '
-    'is_filtered that later files leave out sent rows, and can_decide that a person can retry it or write it off '
+    'is_filtered that later files skip sent rows, and can_decide that a person can retry it or write it off '
     'singly.';
 GRANT EXECUTE ON FUNCTION refusals_of_job TO waybill_api;
