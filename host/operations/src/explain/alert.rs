@@ -96,8 +96,8 @@ impl Alert {
     pub(super) fn step(&self) -> Step {
         match self {
             Self::FileChanged(_) | Self::FileChangedEarlier => Step::elsewhere(
-                "Ask the partner whether they received the whole file. If they did, give the job up, which only closes \
-                 the dispute. If they did not, settle it as not delivered with `--anyway`, so that it can be sent again.",
+                "Ask the partner whether they received the whole file. If they did, add their answer by hand. If they \
+                 did not, settle the job as not delivered, so that it can be sent again. Giving it up sends nothing.",
             ),
             Self::VanishedOnRead => Step::elsewhere(&format!(
                 "If their server removes a file once it is downloaded, {REMEDY}, before anything else is sent."

@@ -10,7 +10,12 @@ use crate::session::Session;
 pub async fn check_flush(session: &Session, final_name: &NamePattern) -> Option<Finding> {
     let pattern = final_name.to_string();
     let fixed = pattern.split(['{', '*']).next().unwrap_or_default();
-    let why = match session.transport.flush_folder_of(fixed).await.err()? {
+    let error = session.transport.flush_folder_of(fixed).await.err()?;
+    if !session.is_usable() {
+        let sentence = format!("the test was interrupted ({error}); check again");
+        return Some(Finding { about: "flushing".to_owned(), stands: FindingStatus::NotShown, sentence, next: None });
+    }
+    let why = match error {
         RemoteError::NotSent { why } => why,
         error => error.to_string(),
     };

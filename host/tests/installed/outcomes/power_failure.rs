@@ -7,7 +7,7 @@ use waybill_tests::sftp_server::{Action, Behaviour, Fault, Gate, HardLink, When}
 use waybill_tests::{Process, SftpPartner};
 
 use crate::database::recoveries::{recover, restore};
-use crate::rows::dump_while_stopped;
+use crate::rows::{add, dump_while_stopped, ids, payments};
 
 const ANSWERED: &str = "export_attempt_events WHERE detail ->> 'evidence' = 'publish'";
 const SEEN: &str = "export_attempt_events WHERE detail ->> 'evidence' = 'receipt'";
@@ -104,21 +104,59 @@ async fn the_server_check_notes_a_folder_that_cannot_be_flushed() -> anyhow::Res
         (event.when == When::Before && flushes_folder(event)).then(|| Fault::refuse(3, "Permission denied"))
     });
     acme.run("waybill partner check acme").says(0, &["note         flushing", "Permission denied"]);
+    acme.server.clear_hooks();
+    acme.server.hook(|event| (event.when == When::Before && flushes_folder(event)).then_some(Fault::Cut));
+    acme.run("waybill partner check acme").says(0, &["unverified   flushing"]).omits(&["cannot be flushed"]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_file_that_returns_after_it_was_settled_as_not_delivered_is_disputed() -> anyhow::Result<()> {
-    let (acme, _host, job, _) = delivered_with_temporary_name_back().await?;
+async fn the_advice_for_a_missing_file_confirms_its_rows_or_sends_them_once_more() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    acme.server.collect("a.csv");
+    acme.ok("waybill job look a");
+    acme.run("waybill job explain a").says(0, &["add their answer by hand", "settle the job as not delivered"]);
+    acme.run("waybill partner balance acme").says(0, &["0 delivered", "2 unconfirmed"]);
+    acme.ok("waybill answer add --job a --result accepted --reason phoned");
+    acme.run("waybill partner balance acme").says(0, &["2 delivered"]).omits(&["unconfirmed"]);
+    acme.run("waybill job explain a").says(0, &["waybill job give-up a"]);
+    acme.ok("waybill job give-up a --reason phoned");
+
+    add(&acme, 3);
+    let lost = acme.create("b");
+    acme.becomes(&lost, "Completed").await?;
+    acme.server.collect("b.csv");
+    acme.ok("waybill job look b");
+    acme.run("waybill job settle b --outcome not-delivered --reason lost --evidence call").says(4, &["--anyway"]);
+    acme.ok("waybill job settle b --anyway --outcome not-delivered --reason lost --evidence call");
+    acme.ok("waybill job retry b --reason lost --wait");
+    assert_eq!(ids(&acme, "b"), [3]);
+    // The retry's file must not be taken for the return of the first one.
+    acme.ok(&format!("waybill job look {lost}"));
+    acme.run("waybill status").omits(&["Disputed"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_file_that_returns_after_it_was_settled_as_not_delivered_is_disputed_and_its_rows_are_not_sent_again()
+-> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
     let content = acme.server.read("a.csv").unwrap();
     acme.server.collect("a.csv");
-    acme.ok(&format!("waybill job look {job}"));
-    acme.ok(&format!("waybill job settle {job} --anyway --outcome not-delivered --reason lost --evidence call"));
-    acme.ok(&format!("waybill job look {job}"));
+    acme.ok("waybill job look a");
+    acme.ok("waybill job settle a --anyway --outcome not-delivered --reason lost --evidence call");
+    acme.ok("waybill job look a");
     acme.run("waybill status").omits(&["Disputed"]);
 
     acme.server.put("a.csv", content)?;
-    acme.ok(&format!("waybill job look {job}"));
+    acme.ok("waybill job look a");
+    add(&acme, 3);
+    acme.delivered("b").await?;
+    assert_eq!(ids(&acme, "b"), [3]);
     acme.run("waybill status").says(4, &["Disputed: acme, a"]);
     Ok(())
 }
