@@ -87,9 +87,14 @@ async fn a_later_check_that_finds_the_temporary_name_again_names_the_power_failu
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_file_that_was_seen_beside_its_temporary_name_may_be_collected() -> anyhow::Result<()> {
-    let (acme, _host, job, _) = delivered_with_temporary_name_back().await?;
+    let (acme, _host, job, temporary) = delivered_with_temporary_name_back().await?;
+    // A check that sees both names would otherwise remove the temporary one.
+    acme.server.hook(|event| {
+        ((event.when, event.action) == (When::Before, Action::Remove)).then(|| Fault::refuse(3, "Permission denied"))
+    });
     acme.ok(&format!("waybill job look {job}")).omits(&["ALERT"]);
     acme.server.collect("a.csv");
+    assert_eq!(acme.server.names_in("/"), [temporary]);
     acme.ok(&format!("waybill job look {job}")).omits(&["ALERT"]);
     acme.run("waybill status").says(4, &["The only file due is delivered"]).omits(&["Disputed"]);
     Ok(())
