@@ -211,13 +211,18 @@ BEGIN
                        ),
                        -- The members and the set's own job, or null outside a set.
                        'files_in_set', max((SELECT nullif(count(*), 0) + 1 FROM members_of((SELECT set_of(job))))),
-                       -- The partner's answers disagree, or an open contradiction speaks against the outcome. The
+                       -- The partner's answers disagree, or a contradiction speaks against the outcome. The
                        -- second WHEN only avoids computing the state of the many files that were never contradicted.
                        'is_disputed', bool_or(
                            CASE
                                WHEN (SELECT is_disputed OR disputed_rows > 0 FROM job_answers WHERE job_id = (job).id)
                                    THEN true
                                WHEN latest_contradiction((job).id) IS NULL THEN false
+                               WHEN is_delivery_in_doubt((job).id)
+                                   AND NOT EXISTS (
+                                       SELECT FROM job_answers WHERE job_id = (job).id AND result = 'refused'
+                                   )
+                                   THEN true
                                ELSE state_of_file(file_facts((job).tenant_id, main_delivery_key(job))) = 'contradicted'
                            END
                        )

@@ -45,18 +45,7 @@ BEGIN
                    WHEN summary.result = 'refused' THEN 'refused'
                    -- The file has arrived, but its set is incomplete, so the partner may not have imported it.
                    WHEN is_unconfirmed_member(carrier.job) THEN 'in_doubt'
-                   -- Later evidence contradicts the delivery. That does not count if it was a refusal which a second
-                   -- reading of the answer has taken back. Only a refusal counts against the partner's acceptance.
-                   WHEN EXISTS (
-                       SELECT FROM events
-                       WHERE job_id = (carrier.job).id
-                         AND type = 'job.contradicted'
-                         AND detail ->> 'status' = 'Completed'
-                         AND NOT was_misread(job_id, detail)
-                         AND (
-                             detail -> 'is_refusal' = 'false' AND summary.result IN ('accepted', 'partly_accepted')
-                         ) IS NOT TRUE
-                   ) THEN 'in_doubt'
+                   WHEN is_delivery_in_doubt((carrier.job).id) THEN 'in_doubt'
                    ELSE 'delivered'
                END AS standing
         FROM row_batches AS batch

@@ -46,6 +46,26 @@ COMMENT ON FUNCTION contradicted_job IS
     'Returns the job of a delivery whose recorded outcome is contradicted by evidence that no person has dismissed, or '
     'null. `keys` has the delivery''s key and those of the members of its set.';
 
+CREATE FUNCTION is_delivery_in_doubt(of_job uuid) RETURNS boolean
+LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM events
+        WHERE job_id = of_job
+          AND type = 'job.contradicted'
+          AND detail ->> 'status' = 'Completed'
+          AND NOT was_misread(job_id, detail)
+          AND (
+              detail -> 'is_refusal' = 'false'
+              AND (SELECT result FROM job_answers WHERE job_id = of_job) IN ('accepted', 'partly_accepted')
+          ) IS NOT TRUE
+    );
+END $$;
+COMMENT ON FUNCTION is_delivery_in_doubt IS
+    'True if evidence contradicts that the partner has a job''s delivered file, even if a person has given it up. Only '
+    'a refusal counts against the partner''s acceptance. The states of the file and of its rows, and its line in a '
+    'statement, all follow this function.';
+
 CREATE FUNCTION leading_job(delivery deliveries, is_set boolean) RETURNS export_jobs LANGUAGE plpgsql STABLE AS $$
 DECLARE
     main_job export_jobs;
@@ -165,10 +185,13 @@ BEGIN
         END IF;
     END IF;
     -- Only the latest problem needs to be read. If anything goes wrong with the file after a dismissal, that opens a
-    -- new problem.
+    -- new problem. Giving up a dispute does not make a file undelivered if the partner has accepted it.
     is_given_up := coalesce(
         last_problem.closed_as = 'dismissed' AND last_problem.job_id = lead_job.id
-            AND (lead_job.status <> 'Completed' OR last_problem.state = 'contradicted'),
+            AND (
+                lead_job.status <> 'Completed'
+                OR (last_problem.state = 'contradicted' AND is_delivery_in_doubt(lead_job.id))
+            ),
         false
     );
     -- Giving up an incomplete set decides nothing about the rows that the partner refused in its delivered files, so

@@ -103,7 +103,7 @@ pub struct StatedDelivery {
     pub files_in_set: Option<u64>,
     /// Both an original and its replacement may have arrived. They are counted once.
     pub may_be_twice: bool,
-    /// Evidence contradicts its recorded outcome, and no person has decided on that.
+    /// Evidence contradicts its recorded outcome. Giving the delivery up does not end that.
     pub is_disputed: bool,
 }
 

@@ -115,6 +115,29 @@ async fn the_server_check_notes_a_folder_that_cannot_be_flushed() -> anyhow::Res
     Ok(())
 }
 
+fn is_disputed_in_statement(acme: &SftpPartner) -> bool {
+    acme.ok("waybill partner statement acme --json").json()["deliveries"][0]["is_disputed"] == true
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_missing_file_that_was_given_up_stays_in_doubt_until_the_partner_accepts_it() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    acme.server.collect("a.csv");
+    acme.ok("waybill job look a");
+    acme.ok("waybill job give-up a --reason unanswered");
+    acme.run("waybill partner balance acme").says(0, &["0 delivered", "2 unconfirmed"]);
+    acme.run("waybill status").says(4, &["given up"]);
+    assert!(is_disputed_in_statement(&acme));
+
+    acme.ok("waybill answer add --job a --result accepted --reason phoned");
+    acme.run("waybill partner balance acme").says(0, &["2 delivered"]).omits(&["unconfirmed"]);
+    acme.run("waybill status").says(4, &["The only file due is delivered"]).omits(&["given up"]);
+    assert!(!is_disputed_in_statement(&acme));
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_advice_for_a_missing_file_confirms_its_rows_or_sends_them_once_more() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
@@ -128,6 +151,8 @@ async fn the_advice_for_a_missing_file_confirms_its_rows_or_sends_them_once_more
     acme.run("waybill partner balance acme").says(0, &["2 delivered"]).omits(&["unconfirmed"]);
     acme.run("waybill job explain a").says(0, &["waybill job give-up a"]);
     acme.ok("waybill job give-up a --reason phoned");
+    acme.run("waybill status").says(4, &["The only file due is delivered"]).omits(&["given up", "Disputed"]);
+    assert!(!is_disputed_in_statement(&acme));
 
     add(&acme, 3);
     let lost = acme.create("b");
