@@ -53,11 +53,11 @@ check_tarball() {
     cp -a "$root" "$work/package"
     tar --extract --file "$dist"/waybill-*.tar.gz --one-top-level="$root/opt/waybill" --strip-components=1
     local page link
-    for page in "$root"/opt/waybill/{README.md,docs/tutorial.md}; do
+    while read -r page; do
         while read -r link; do
             [ -e "${page%/*}/$link" ] || { echo "dist-check: the tarball lacks $link, to which ${page##*/} links" >&2; exit 1; }
         done < <(grep -oP '(\]\(|src=")\K[^):"#]+(?=[)"#])' "$page")
-    done
+    done < <(find "$root"/opt/waybill/{README.md,docs} -name '*.md')
     as_user /opt/waybill /check/quick-start.sh
     as_user /opt/waybill waybill demo
     echo "dist-check: the tarball has passed the quick start and the demo"

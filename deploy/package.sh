@@ -20,6 +20,7 @@ install -D -m 644 -t "$root/lib/systemd/system" deploy/debian/*.{service,timer}
 mkdir -p "$manual"
 tar --create --mode=u+w,go=rX --exclude={target,node_modules,__pycache__,'*.wasm'} \
     {README,CHANGELOG,SECURITY,ARCHITECTURE,CONTRIBUTING}.md LICENSE-* docs host/docs wit plugins/{README.md,bundles,examples} \
+    tests/{README.md,requirements.md,suite/servers/measured.md,tools/{kubelet.py,clients/follow.{py,ts}}} \
     deploy/{README.md,alerts.yml,grafana.json,nginx.conf,debian,helm} | tar --extract --no-same-owner --directory "$manual"
 deploy/notices.sh >"$manual/LICENSE-THIRD-PARTY"
 cat "$manual"/LICENSE-* >"$manual/copyright"
