@@ -39,6 +39,6 @@ MUTANTS = {
     "a row that was on hold is forgotten": Mutant("balance_rows", "come_back IS NOT NULL", "false", "quiet", 4),
     "a purge forgets keys that are still read": Mutant("purge_rows", ">= read_before", "IS NULL", "once", 4),
     "an acceptance withdraws nothing": Mutant("heed_late_acceptance", "keys IS NULL", "true", "views", 9),
-    "any functional group fits": Mutant("find_or_match_part", "(of_group = answer", "(NULL = answer", "answers", 6),
+    "any functional group fits": Mutant("find_or_match_part", "(of_group = answer", "(NULL = answer", "quiet", 6),
     "a shipped order looks like a new one": Mutant("creation_limit", "batch.latest_creation", "''", "quiet", 4),
 }
