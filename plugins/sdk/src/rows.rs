@@ -23,6 +23,7 @@ pub fn rows(query: &str, parameters: &[Setting]) -> Result<Rows, Failure> {
 }
 
 /// Fails if several columns have the name, because a join can add a second one whose values mean something else.
+#[cfg(feature = "table")]
 pub(crate) fn find_column<'a>(columns: &'a [Column], name: &str) -> Result<Option<(usize, &'a Column)>, Failure> {
     let mut found = columns.iter().enumerate().filter(|(_, column)| column.name == name);
     match (found.next(), found.next()) {
