@@ -37,12 +37,16 @@ batch() {
 }
 
 recover() {
+    local key
     say "$(sql "SELECT count(*) FROM export_jobs WHERE $open") jobs are open after the boot"
     await holds "NOT EXISTS (SELECT FROM export_jobs WHERE $open)"
     say "the record has $(sql "SELECT string_agg(jobs || ' ' || status, ', ' ORDER BY status)
         FROM (SELECT status, count(*) AS jobs FROM export_jobs GROUP BY status) AS counts")"
     # A cut may leave only the jobs undelivered that were running, which are at most [worker] concurrency.
     holds "count(*) <= 8 FROM export_jobs WHERE status <> 'Completed'"
+    for key in $(sql "SELECT delivery_key FROM export_jobs WHERE status <> 'Completed'"); do
+        sudo waybill-admin job explain "$key" | sed 's/^/@say     /'
+    done
 }
 
 # Prints each difference between the record and the partners' folders, as a kind and a delivery key or path.

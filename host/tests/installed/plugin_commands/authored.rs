@@ -326,14 +326,16 @@ fn a_failed_python_build_shows_the_reason_and_the_full_output_on_request() -> an
     let bundle = BundleDirectory::empty()?;
     bundle.author("new", &["--language", "python", "--part", "builder"])?;
     bundle.write("builder/builder.py", "import json\nimport no_such_package\n")?;
-    let failed = bundle.author("build", &[])?;
+    // With this variable, the compiler adds its own stack to the reason.
+    let build = |options| bundle.authors("build", options).env("RUST_BACKTRACE", "1").output();
+    let failed = build(&[])?;
     let said = String::from_utf8_lossy(&failed.stdout).into_owned();
     assert_eq!(failed.status.code(), Some(4), "{said}");
     for told in ["\"builder.py\", line 2", "No module named 'no_such_package'", "standard library", "--whole"] {
         assert!(said.contains(told), "{told}: {said}");
     }
     assert!(!said.contains("anyhow") && said.lines().count() < 10, "{said}");
-    let whole = bundle.author("build", &["--whole"])?;
+    let whole = build(&["--whole"])?;
     assert!(String::from_utf8_lossy(&whole.stdout).contains("Stack backtrace"));
     Ok(())
 }
