@@ -17,5 +17,6 @@ mapfile -t names < <(git grep -hA1 -F '#[ignore = "make test-all"]' -- '*.rs' | 
 cargo nextest run --release --run-ignored only "${names[@]}" </dev/null
 
 tests/setup.sh clean
-TEST_POSTGRES=$newest tests/setup.sh services
+export TEST_POSTGRES=$newest
+tests/setup.sh services
 cargo nextest run --release --profile newest-postgres </dev/null

@@ -113,10 +113,13 @@ impl Installation {
 }
 
 /// Debian's `/usr/bin/psql` is a Perl script that starts the newest psql, and takes four times as long as psql itself.
+/// A server that `TEST_POSTGRES` names brings its own clients, because an older `pg_dump` refuses it.
 fn location(tool: &str) -> PathBuf {
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let newest = versions.map(|version| version.path().join("bin").join(tool)).filter(|path| path.exists()).max();
-    newest.unwrap_or_else(|| Path::new(&programs()).join(tool))
+    #[expect(clippy::disallowed_methods, reason = "the variable chooses the server that is tested")]
+    let chosen = std::env::var_os("TEST_POSTGRES").map(|programs| Path::new(&programs).join(tool));
+    chosen.filter(|path| path.exists()).or(newest).unwrap_or_else(|| Path::new(&programs()).join(tool))
 }
 
 /// Options of `partner add` for the account's own directory on this server, without its host key.
