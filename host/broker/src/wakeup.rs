@@ -47,12 +47,12 @@ pub enum Published {
 #[derive(Debug, thiserror::Error)]
 pub enum BrokerError {
     #[error(
-        "{act}: the broker could not be reached, and nothing was sent; check that it is running and accepts this login"
+        "{act}: the server that queues wake-ups (PostgreSQL or NATS) could not be reached, and nothing was sent; check that it is running and accepts this login"
     )]
     Unreachable { act: &'static str, source: Box<dyn Error + Send + Sync> },
-    #[error("{act}: the broker's reply was lost; the request may have succeeded")]
+    #[error("{act}: the reply of the server that queues wake-ups was lost; the request may have succeeded")]
     Unanswered { act: &'static str, source: Box<dyn Error + Send + Sync> },
-    #[error("{act}: the broker refused it")]
+    #[error("{act}: the server that queues wake-ups refused it")]
     Refused { act: &'static str, source: Box<dyn Error + Send + Sync> },
 }
 

@@ -50,7 +50,8 @@ pub(crate) const fn advice(status: u16) -> &'static str {
     }
 }
 
-const AGAIN: &str = "Wait as long as Retry-After says, then repeat the request with the same Idempotency-Key.";
+const AGAIN: &str =
+    "Wait as long as Retry-After says, then repeat the request. A change must keep its Idempotency-Key.";
 
 impl Problem {
     pub fn new(status: u16, code: &str, detail: impl Into<String>) -> Self {
