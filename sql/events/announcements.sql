@@ -74,9 +74,14 @@ COMMENT ON FUNCTION add_to_channel IS
     'or, for mail and chat, notify:NAME.';
 
 CREATE FUNCTION latest_contradiction(job uuid) RETURNS text
-LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    SELECT detail ->> 'why' FROM events WHERE job_id = job AND type = 'job.contradicted' ORDER BY id DESC LIMIT 1
-$$;
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+BEGIN
+    -- A statement asks this of every file. In plain SQL, a call from another function would be planned each time.
+    RETURN (
+        SELECT detail ->> 'why' FROM events WHERE job_id = job AND type = 'job.contradicted'
+        ORDER BY id + 0 DESC LIMIT 1
+    );
+END $$;
 COMMENT ON FUNCTION latest_contradiction IS
     'Returns the message of the latest event that contradicted a job''s outcome, or null if there is none.';
 GRANT EXECUTE ON FUNCTION latest_contradiction TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,

@@ -207,7 +207,7 @@ BEGIN
                        'arrival', arrival,
                        'may_be_twice', bool_or(may_be_twice),
                        'refusals', coalesce(
-                           sum_refusals(array_agg((job).id) FILTER (WHERE may_have_refusals((job).id))), '[]'
+                           sum_refusals(array_agg((job).id) FILTER (WHERE has_refusals OR is_contradicted)), '[]'
                        ),
                        -- The members and the set's own job, or null outside a set.
                        'files_in_set', max((SELECT nullif(count(*), 0) + 1 FROM members_of((SELECT set_of(job))))),
@@ -215,20 +215,25 @@ BEGIN
                        -- second WHEN only avoids computing the state of the many files that were never contradicted.
                        'is_disputed', bool_or(
                            CASE
-                               WHEN (SELECT is_disputed OR disputed_rows > 0 FROM job_answers WHERE job_id = (job).id)
-                                   THEN true
-                               WHEN latest_contradiction((job).id) IS NULL THEN false
-                               WHEN is_delivery_in_doubt((job).id)
-                                   AND NOT EXISTS (
-                                       SELECT FROM job_answers WHERE job_id = (job).id AND result = 'refused'
-                                   )
+                               WHEN answer.is_disputed OR answer.disputed_rows > 0 THEN true
+                               WHEN NOT is_contradicted THEN false
+                               WHEN is_delivery_in_doubt((job).id) AND answer.result IS DISTINCT FROM 'refused'
                                    THEN true
                                ELSE state_of_file(file_facts((job).tenant_id, main_delivery_key(job))) = 'contradicted'
                            END
                        )
                    ) || coalesce(line_of_run(run, count(*)), '{}') AS details
-            FROM files_sent_between(destination, since, before),
-                 LATERAL (SELECT CASE WHEN by_run THEN run_of(job) END AS run) AS piece
+            FROM files_sent_between(destination, since, before)
+            LEFT JOIN LATERAL (SELECT * FROM job_answers WHERE job_id = (job).id LIMIT 1) AS answer ON true
+            -- The last two columns are the conditions of may_have_refusals, without a call for each file.
+            CROSS JOIN LATERAL (
+                SELECT CASE WHEN by_run THEN run_of(job) END AS run,
+                       answer.result IN ('partly_accepted', 'refused') AS has_refusals,
+                       (
+                           SELECT true FROM events WHERE job_id = (job).id AND type = 'job.contradicted' LIMIT 1
+                       ) IS NOT NULL AS is_contradicted
+                OFFSET 0
+            ) AS file
             GROUP BY run, CASE WHEN run IS NULL THEN main_delivery_key(job) END, arrival
         ),
         line AS MATERIALIZED (SELECT arrival, at, files, totals || details AS entry FROM gathered, totals_of(senders)),

@@ -35,6 +35,9 @@ CREATE FUNCTION set_of(job export_jobs) RETURNS uuid LANGUAGE plpgsql STABLE AS 
 BEGIN
     IF job.member_of IS NOT NULL AND job.status <> 'Canceled' THEN
         RETURN job.member_of;
+    ELSIF job.member_of IS NULL AND job.piece_of IS NOT NULL THEN
+        -- A piece has no members, which saves a lookup for each of the many pieces of a run.
+        RETURN NULL;
     END IF;
     RETURN (SELECT member_of FROM public.members_of(coalesce(job.member_of, job.replaces_job_id, job.id)) LIMIT 1);
 END $$;
