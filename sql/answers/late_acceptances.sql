@@ -5,7 +5,8 @@
 -- In every other case the delivery also needs attention.
 --
 -- Two other answers cancel such a decision until a file has taken the rows: the first refusal in a file that was
--- thought lost, and an unmatched acceptance that may be about the file. Both need attention.
+-- thought lost, and an unmatched acceptance that may be about the file. Both need attention. So does a lost file that
+-- reappears on the partner's server.
 
 CREATE FUNCTION last_acceptance_of(of_job uuid) RETURNS timestamptz
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$
@@ -130,6 +131,25 @@ END $$;
 COMMENT ON FUNCTION heed_unmatched_acceptance IS
     'Keeps the rows of each file that an unmatched acceptance may be about from being sent again, and reports that as '
     'a contradiction.';
+
+CREATE FUNCTION heed_reappeared_file(of_job uuid, why text) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+DECLARE
+    job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
+BEGIN
+    PERFORM FROM row_records WHERE destination_id = job.destination_id ORDER BY id FOR NO KEY UPDATE;
+    IF is_given_up_as_lost(job) IS NOT TRUE THEN
+        RETURN false;
+    END IF;
+    -- A set is lost and found as a whole.
+    PERFORM cancel_sending_again(file, ARRAY(SELECT key FROM rows_marked_to_send_again(file)))
+    FROM unnest(job || ARRAY(SELECT one.job FROM jobs_of_set(set_of(job)) AS one WHERE (one.job).id <> job.id)) AS file;
+    RETURN announce_contradiction(job.id, why, false, true, 'Completed');
+END $$;
+COMMENT ON FUNCTION heed_reappeared_file IS
+    'Called when a check finds a delivered file that was last found gone. If a person has decided to send its rows '
+    'again, this cancels that decision, reports the contradiction `why` and returns true.';
+GRANT EXECUTE ON FUNCTION heed_reappeared_file TO waybill_reconciler;
 
 CREATE FUNCTION heed_late_acceptance(job export_jobs, verdict job_answers, is_reported boolean) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$

@@ -307,13 +307,26 @@ COMMENT ON FUNCTION flag_lost_answers IS
     'answer that needs attention until it is fetched or added again. The partner may have removed the answer, and its '
     'loss would otherwise go unnoticed.';
 
-CREATE FUNCTION restore_disputes() RETURNS void LANGUAGE sql AS $$
-    SELECT announce_contradiction(
-        job_id, detail ->> 'reason', is_refusal => false, may_repeat => false, checked_status => detail ->> 'status'
-    )
-    FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
-    WHERE part = 'request' AND action = 'dispute_outcome' AND recorded_at > last_acceptance()
-$$;
+CREATE FUNCTION restore_disputes() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    lost record;
+BEGIN
+    FOR lost IN
+        SELECT job_id, detail, recorded_at
+        FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
+        WHERE part = 'request' AND action = 'dispute_outcome' AND recorded_at > last_acceptance()
+        ORDER BY recorded_at
+    LOOP
+        -- The evidence may have canceled a decision to send the rows again, which the backup still has.
+        PERFORM cancel_pending_resend(job, lost.recorded_at)
+        FROM export_jobs AS job
+        WHERE id = lost.job_id AND is_given_up_as_lost(job);
+        PERFORM announce_contradiction(
+            lost.job_id, lost.detail ->> 'reason', is_refusal => false, may_repeat => false,
+            checked_status => lost.detail ->> 'status'
+        );
+    END LOOP;
+END $$;
 COMMENT ON FUNCTION restore_disputes IS
     'Disputes again each outcome that a check of the partner''s server contradicted after the backup. The job would '
     'otherwise come back as delivered although its file is gone, and no later check may be due.';

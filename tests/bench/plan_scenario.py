@@ -268,6 +268,16 @@ def changed_minds(partner: Partner) -> Iterator[str]:
     partner.answer(f"status-{lost}.1", {str(key): "ok" if key % 2 else "refused" for key in keys})
     decide("job", "give-up", lost, "--rows", "written-off")
 
+    yield "a lost file reappears before its rows are sent again"
+    partner.add()
+    lost = partner.export(partner.size)
+    aside = (partner.folder / f"{lost}.csv").rename(f"{lost}.csv")
+    waybill("job", "look", lost)
+    decide("job", "resend", lost, "--build-anew")
+    aside.rename(partner.folder / f"{lost}.csv")
+    waybill("job", "look", lost)
+    decide("job", "give-up", lost)
+
     yield "refused rows are accepted in the next file"
     keys = partner.add()
     first = partner.export(partner.size)

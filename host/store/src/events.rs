@@ -202,6 +202,18 @@ pub async fn announce_contradiction(
     run!(pool, "announce_contradiction", query.fetch_one)
 }
 
+/// Withdraws a decision to send the rows of a lost file again, because the file is back, and announces that as a
+/// contradiction. Returns false if there was no such decision.
+pub async fn heed_reappeared_file(pool: &Pool, job: Uuid, why: &str) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::heed_reappeared_file
+           SELECT heed_reappeared_file($1, $2) AS "is_announced!""#,
+        job,
+        why
+    );
+    run!(pool, "heed_reappeared_file", query.fetch_one)
+}
+
 /// Says which events are put into the outbox for a channel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Subscription {

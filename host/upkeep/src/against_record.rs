@@ -67,8 +67,7 @@ pub(super) fn against_record(
 fn without_outdated_sightings(attempt: &AttemptOnRecord, completed: bool) -> Vec<Evidence> {
     let mut evidence = attempt.evidence.clone();
     let weighed = evidence.get_mut(..attempt.weighed).unwrap_or_default();
-    let mut found = weighed.iter().rev().filter_map(|one| Some(&one.look()?.look.as_ref()?.found));
-    if !completed && found.find(|found| matches!(found, Found::Present(_) | Found::Absent)) == Some(&Found::Absent) {
+    if !completed && was_last_found_gone(weighed) {
         for one in weighed {
             if let Evidence::Receipt(look) | Evidence::Observation(look) = one {
                 look.look = None;
@@ -76,6 +75,12 @@ fn without_outdated_sightings(attempt: &AttemptOnRecord, completed: bool) -> Vec
         }
     }
     evidence
+}
+
+/// True if the last check that could see the final name found no file there.
+pub(super) fn was_last_found_gone(evidence: &[Evidence]) -> bool {
+    let mut found = evidence.iter().rev().filter_map(|one| Some(&one.look()?.look.as_ref()?.found));
+    found.find(|found| matches!(found, Found::Present(_) | Found::Absent)) == Some(&Found::Absent)
 }
 
 /// True if the temporary file is there, although an earlier check found it gone. It does not count if the final name

@@ -33,10 +33,12 @@ use waybill_rules::job::quotes::{Fits, Quote};
 use waybill_rules::job::read_back;
 use waybill_rules::job::status::Status;
 use waybill_rules::job::trigger_receipt;
-use waybill_rules::job::verdict::{Acceptance, Publish, Removal, VerdictFacts, WhyUnknown, compare};
+use waybill_rules::job::verdict::{
+    Acceptance, CompetingAttempts, FinalName, Publish, Removal, VerdictFacts, WhyUnknown, compare,
+};
 use waybill_store::{self as store, Pool, StoreError};
 
-use super::against_record::{Contradiction, against_record};
+use super::against_record::{Contradiction, against_record, was_last_found_gone};
 
 /// How long the login may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -375,6 +377,19 @@ impl Inspection {
     pub fn has_leftover_link(&self) -> bool {
         let there = self.observation.temporary.as_ref().is_some_and(|look| matches!(look.found, Found::Present(_)));
         there && self.contract.may_remove_temporaries && self.attempt.publish_intended == Some(PublishForm::Link)
+    }
+
+    /// Returns true if the delivered file is on the server, although it was last found gone. A file that another
+    /// attempt may have put there does not count.
+    pub fn has_file_reappeared(&self) -> bool {
+        let is_ours = |facts: VerdictFacts| {
+            matches!(facts.final_name, FinalName::Present { .. })
+                && !facts.final_name.differs()
+                && facts.others != CompetingAttempts::SameContent
+        };
+        self.attempt.status == Status::Completed
+            && was_last_found_gone(&self.attempt.evidence)
+            && self.facts.is_some_and(is_ours)
     }
 
     /// Returns true if an acknowledgment is agreed, and the partner has said no more than that the file has arrived.

@@ -26,8 +26,8 @@ use waybill_rules::job::evidence::Evidence;
 use waybill_rules::job::facts::Found;
 use waybill_rules::job::status::Status;
 use waybill_rules::job::verdict::{
-    Conclusion, NotDeliveredProof, RemovalPermission, UnfencedFacts, WhyUnknown, after_removal, without_fence,
-    worth_removing,
+    Conclusion, NotDeliveredProof, REAPPEARED, RemovalPermission, UnfencedFacts, WhyUnknown, after_removal,
+    without_fence, worth_removing,
 };
 use waybill_rules::policy::growing_delay;
 use waybill_store::{self as store, DueLook, NextLook, Pool, Reconciliation, StoreError, Write};
@@ -335,7 +335,14 @@ impl Reconciler {
 
     /// Handles a check of a Completed or Failed job. A contradiction is recorded and raises an alert.
     async fn check_recorded_outcome(&self, look: &DueLook, inspection: &Inspection) -> Result<LookResult, StoreError> {
-        let against = inspection.against_record.map(|found| found.why);
+        // Once the observation is recorded, the file no longer counts as reappeared. So this comes first, and a crash in
+        // between only repeats it.
+        let is_withdrawn = inspection.has_file_reappeared()
+            && store::events::heed_reappeared_file(&self.pool, look.job, REAPPEARED).await?;
+        if is_withdrawn {
+            alert(look, REAPPEARED);
+        }
+        let against = inspection.against_record.map(|found| found.why).or(is_withdrawn.then_some(REAPPEARED));
         let new = self.append_if_new(look, inspection, &self.unique_run_name(), against).await?;
         // When a partner cleans up their folder, a check finds something different. That must not reopen a dispute that
         // a person has already resolved.
@@ -345,10 +352,7 @@ impl Reconciler {
         if let Some(found) = inspection.against_record.filter(|_| new)
             && store::events::announce_contradiction(&self.pool, judged, found.why, found.is_refusal, is_news).await?
         {
-            metrics::counter!(waybill_telemetry::metric::CONTRADICTIONS).increment(1);
-            tracing::error!(job = %look.job, attempt = %look.attempt, against = found.why, "evidence contradicts the \
-                recorded outcome; someone must review it (waybill job explain) and correct the outcome if it is wrong \
-                (waybill job settle)");
+            alert(look, found.why);
         }
         if against.is_none() && (inspection.attempt.status == Status::Failed || inspection.has_leftover_link()) {
             self.remove_leftover(look, inspection, &self.unique_run_name()).await;
@@ -420,4 +424,10 @@ fn conclude(inspection: &Inspection) -> Conclusion {
             database_unchanged: inspection.attempt.fences_known,
         }),
     }
+}
+
+fn alert(look: &DueLook, against: &str) {
+    metrics::counter!(waybill_telemetry::metric::CONTRADICTIONS).increment(1);
+    tracing::error!(job = %look.job, attempt = %look.attempt, against, "evidence contradicts the recorded outcome; \
+        someone must review it (waybill job explain) and correct the outcome if it is wrong (waybill job settle)");
 }

@@ -4,7 +4,7 @@ use waybill_rules::job::facts::Listing;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::read_back::{REMEDY, unconfirmed_read};
 use waybill_rules::job::status::Status;
-use waybill_rules::job::verdict::{ANOTHER_FILE, GONE_EARLY, PUBLISH_UNDONE};
+use waybill_rules::job::verdict::{ANOTHER_FILE, GONE_EARLY, PUBLISH_UNDONE, REAPPEARED};
 use waybill_store::AttemptEvent;
 use waybill_store::owed::problems::ProblemOfDelivery;
 
@@ -16,7 +16,7 @@ use crate::words::{bounded, stopped};
 const WORDS: usize = 400;
 /// Replaces [`GONE_EARLY`] if the host read the file back, because a server may remove a file some time after it was read.
 const GONE_AFTER_READ_BACK: &str = "The delivered file is gone, although the partner agreed to keep it for longer. Waybill had read it back: if their server removes a file some time after its download, that is the cause, and `read_back_mib = 0` prevents it.";
-const CHANGES: [&str; 3] = [ANOTHER_FILE, GONE_EARLY, PUBLISH_UNDONE];
+const CHANGES: [&str; 4] = [ANOTHER_FILE, GONE_EARLY, PUBLISH_UNDONE, REAPPEARED];
 const CHANGED_EARLIER: &str = "An earlier check found the file gone or changed, so the delivery is disputed.";
 
 #[derive(Debug, Clone)]
@@ -82,6 +82,7 @@ impl Alert {
             Self::FileChanged(text) if *text == PUBLISH_UNDONE => {
                 "The file is gone, and the partner's server has probably lost power just after the delivery."
             }
+            Self::FileChanged(text) if *text == REAPPEARED => REAPPEARED,
             Self::FileChanged(_) => "The file is gone, although the partner agreed to keep it for longer.",
             Self::FileChangedEarlier => CHANGED_EARLIER,
             Self::VanishedOnRead => {

@@ -191,6 +191,59 @@ async fn a_file_that_returns_after_it_was_settled_as_not_delivered_is_disputed_a
     Ok(())
 }
 
+/// Delivers a file, lets a check find it gone, and decides to send its rows again. Returns its content.
+async fn resend_lost_file(acme: &SftpPartner, key: &str) -> anyhow::Result<Vec<u8>> {
+    let name = format!("{key}.csv");
+    acme.delivered(key).await?;
+    let content = acme.server.read(&name).unwrap();
+    acme.server.collect(&name);
+    acme.ok(&format!("waybill job look {key}; waybill job resend {key} --build-anew --reason lost"));
+    Ok(content)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_lost_file_that_reappears_withdraws_the_resend_of_its_rows() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    let _host = acme.host().await?;
+    acme.server.put("a.csv", resend_lost_file(&acme, "a").await?)?;
+    acme.ok("waybill job look a");
+    add(&acme, 3);
+    acme.delivered("b").await?;
+    assert_eq!(ids(&acme, "b"), [3]);
+    acme.run("waybill status").says(4, &["Disputed: acme, a"]);
+    acme.run("waybill job explain a").says(0, &["is back on the partner's server", "add their answer by hand"]);
+    acme.ok("waybill answer add --job a --result accepted --reason phoned; waybill job give-up a --reason phoned");
+    acme.run("waybill partner balance acme").says(0, &["3 delivered"]).omits(&["unconfirmed"]);
+
+    // A person who has seen the file again may still resend it.
+    add(&acme, 4);
+    acme.server.put("c.csv", resend_lost_file(&acme, "c").await?)?;
+    acme.ok("waybill job look c; waybill job resend c --build-anew --reason unreadable; waybill job look c");
+    acme.delivered("d").await?;
+    assert_eq!(ids(&acme, "d"), [4]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_restore_does_not_revive_a_resend_that_the_reappeared_file_has_withdrawn() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    let host = acme.host().await?;
+    let content = resend_lost_file(&acme, "a").await?;
+    let host = dump_while_stopped(&acme, host).await?;
+    acme.server.put("a.csv", content)?;
+    acme.ok("waybill job look a");
+    acme.until("cat data/journal-*/*.jsonl", "The lost file is back").await?;
+    host.stop();
+
+    let _host = restore(&acme).await?;
+    recover(&acme);
+    add(&acme, 3);
+    acme.delivered("b").await?;
+    assert_eq!(ids(&acme, "b"), [3]);
+    acme.run("waybill status").says(4, &["Disputed: acme, a"]);
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_restore_keeps_the_dispute_of_a_lost_file() -> anyhow::Result<()> {
     let (acme, host, job, _) = delivered_with_temporary_name_back().await?;

@@ -9,6 +9,8 @@ pub const ANOTHER_FILE: &str = "The file under the final name is not the one rec
 pub const GONE_EARLY: &str = "The delivered file is gone, although the partner agreed to keep it for longer.";
 pub const PUBLISH_UNDONE: &str = "The delivered file is gone and its temporary name is back, so the partner's server \
     has probably lost power. The partner may have collected the file all the same, so ask them whether they have it.";
+pub const REAPPEARED: &str = "The lost file is back on the partner's server, so the decision to send its rows again is \
+    withdrawn. If another file has delivered them meanwhile, they may have arrived twice.";
 
 /// Describes what contradicts a delivery that is recorded as Completed (if `completed`) or as Failed.
 pub const fn contradiction(completed: bool, facts: &VerdictFacts) -> Option<&'static str> {

@@ -39,7 +39,7 @@ mod tests;
 pub use before_sending::{BeforeFacts, FinalNameState, Intent, Likeness, SendDecision, before_sending};
 pub use conclude::{UnfencedFacts, conclude, conclude_own, without_fence};
 pub use conclusion::{Conclusion, NotDeliveredProof, Proof, WhyUnknown};
-pub use contradiction::{ANOTHER_FILE, GONE_EARLY, PUBLISH_UNDONE, contradiction};
+pub use contradiction::{ANOTHER_FILE, GONE_EARLY, PUBLISH_UNDONE, REAPPEARED, contradiction};
 pub use facts::{
     Acceptance, Baseline, Compared, CompetingAttempts, FinalName, Form, Promises, Publish, SinceBaseline, Temporary,
     Trigger, VerdictFacts,
