@@ -6,7 +6,7 @@ import time
 import uuid
 from pathlib import Path
 
-from figures import Figures, Panel, Plan, Plot, median
+from figures import Figures, Panel, Plan, Plot, Row, median
 from rig import PROBE, WAYBILL, Rig, emptied_inbox
 from servers import ROOT, run, started
 
@@ -69,6 +69,8 @@ def bundles(rig: Rig, plan: Plan) -> Figures:
 
     got = plan.turns(lambda: {f"{count}: {name}": value for count in counts for name, value in one(count).items()})
     start, peak = median(got["1000: start, s"]), median(got["1000: peak MiB"])
+    rates = [got[f"{count}: jobs/s to one of them"] for count in (1000, 1)]
+    yield Row(f"{jobs} jobs to one of 1,000 bundles", "that bundle alone", "jobs/s", *rates)
     yield f"With 1,000 bundles, a host starts in {start} s, and its memory peaks at {peak} MiB."
     titles = [name.removeprefix("1: ") for name in got if name.startswith("1: ")]
     yield Plot([Panel(title, "bundles", {count: got[f"{count}: {title}"] for count in counts}) for title in titles])
