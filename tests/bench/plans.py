@@ -79,8 +79,9 @@ def analyse(rig: Rig) -> None:
     rig.sql(f"ANALYZE {tables}")
 
 
-def tell(partners: dict[str, Partner]) -> Iterator[str]:
-    for name, partner in partners.items():
+def tell(partners: dict[str, Partner], statistics: str) -> Iterator[str]:
+    for place, (name, partner) in enumerate(partners.items(), 1):
+        print(f"{statistics}: story {place} of {len(partners)} with {partner.size:,} rows: {name}", file=sys.stderr)
         yield from (f"{name}: {step}" for step in STORIES[name][0](partner))
 
 
@@ -97,7 +98,7 @@ def upkeep(rig: Rig) -> Iterator[str]:
 
 
 def measure(rig: Rig, meter: Meter, partners: dict[str, Partner], statistics: str) -> Steps:
-    scenario, steps = chain(tell(partners), upkeep(rig)), {}
+    scenario, steps = chain(tell(partners, statistics), upkeep(rig)), {}
     busy = "SELECT true FROM pg_stat_activity WHERE state = 'active' AND usename LIKE 'waybill%'"
     step = next(scenario, None)
     while step:
@@ -133,7 +134,7 @@ def run_scenario(statistics: str, size: int, stories: list[str], cache: str) -> 
             # The commands go through the host, whose connections last.
             os.environ.update(WAYBILL_SERVER=f"http://127.0.0.1:{port}", WAYBILL_TOKEN=rig.token)
             del os.environ["WAYBILL_AS"]
-            list(tell(few))
+            list(tell(few, statistics))
             meter.start()
             steps = measure(rig, meter, small, statistics), measure(rig, meter, large, statistics)
         return Run(*steps, called_functions(rig))
