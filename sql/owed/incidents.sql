@@ -187,7 +187,7 @@ GRANT EXECUTE ON FUNCTION record_findings TO waybill_recovery;
 
 CREATE FUNCTION was_dealt_with(problem problems) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    -- A further refusal clears the announced state (record_verdict).
+    -- A further refusal or contradiction clears the announced state (record_verdict, open_problem).
     IF problem.state IS NULL THEN
         RETURN EXISTS (SELECT FROM export_jobs AS job, rows_marked_to_send_again(job) WHERE id = problem.job_id);
     END IF;

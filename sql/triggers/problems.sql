@@ -19,11 +19,13 @@ BEGIN
         RETURN NULL;
     END IF;
     -- If a problem is already open, the update locks it and sets `raised_at`. That keeps `close_problems` from closing
-    -- it because of the state that the delivery had before this event.
+    -- it because of the state that the delivery had before this event. A contradiction also clears the announced
+    -- state, so that the problem is announced again with its new cause.
     INSERT INTO problems (tenant_id, destination_id, delivery_key)
     VALUES (NEW.tenant_id, NEW.destination_id, main_delivery_key(this_job))
     ON CONFLICT (tenant_id, delivery_key) WHERE closed_at IS NULL DO UPDATE
-    SET raised_at = excluded.raised_at, is_about_rows = false;
+    SET raised_at = excluded.raised_at, is_about_rows = false,
+        state = CASE WHEN NEW.type <> 'job.contradicted' THEN problems.state END;
     RETURN NULL;
 END $$;
 COMMENT ON FUNCTION open_problem IS 'Opens a problem for the delivery that an event is about, unless one is open.';

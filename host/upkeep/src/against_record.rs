@@ -62,15 +62,27 @@ pub(super) fn against_record(
     (against(weighed, Receipt::default()) != Some(now)).then_some(now)
 }
 
-/// The attempt's evidence. If a person recorded the file as not delivered after a check had found it gone, what they
-/// had seen under the final name is left out, so that the file's return counts as new evidence.
+/// The attempt's evidence, without the sightings that misrepresent what a person knew when they recorded the file as
+/// not delivered.
+///
+/// If a check had last found it gone, that is all of them, so that the file's return counts as new evidence. Otherwise
+/// it is those that only repeat the size of an earlier sighting with a checksum, which they would hide.
 fn without_outdated_sightings(attempt: &AttemptOnRecord, completed: bool) -> Vec<Evidence> {
     let mut evidence = attempt.evidence.clone();
     let weighed = evidence.get_mut(..attempt.weighed).unwrap_or_default();
-    if !completed && was_last_found_gone(weighed) {
+    if !completed {
+        let was_gone = was_last_found_gone(weighed);
+        let mut size_with_checksum = None;
+        let mut repeats_size = |look: &Listing| {
+            let Found::Present(entry) = &look.found else { return false };
+            if look.sha256.is_some() {
+                size_with_checksum = entry.bytes;
+            }
+            look.sha256.is_none() && entry.bytes.is_some() && entry.bytes == size_with_checksum
+        };
         for one in weighed {
-            if let Evidence::Receipt(look) | Evidence::Observation(look) = one {
-                look.look = None;
+            if let Evidence::Receipt(receipt) | Evidence::Observation(receipt) = one {
+                receipt.look.take_if(|look| was_gone || repeats_size(look));
             }
         }
     }

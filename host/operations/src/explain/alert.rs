@@ -32,6 +32,11 @@ pub enum Alert {
     AnswerUnknown(String),
 }
 
+/// True if the problem is an open dispute about a file that a check found gone, changed or back.
+pub(super) fn is_about_changed_file(problem: &ProblemOfDelivery) -> bool {
+    problem.contradiction.as_deref().is_some_and(|why| CHANGES.contains(&why))
+}
+
 impl Alert {
     /// `overdue` says whether the final check for an acknowledgment is past its time and has not happened. It is `None`
     /// if no acknowledgment is awaited.
@@ -60,8 +65,7 @@ impl Alert {
 
     /// The alert for an open dispute that the latest check does not explain.
     pub(super) fn of_dispute(job: &Job, problem: &ProblemOfDelivery) -> Option<Self> {
-        let why = problem.contradiction.as_deref()?;
-        (job.status == Status::Completed && CHANGES.contains(&why)).then_some(Self::FileChangedEarlier)
+        (job.status == Status::Completed && is_about_changed_file(problem)).then_some(Self::FileChangedEarlier)
     }
 
     pub(crate) fn sentence(&self) -> String {

@@ -1,13 +1,15 @@
 //! What a set of files adds to the explanation of a job.
 //!
 //! The state of a set's own job covers only its last file. So its explanation begins with how many files the partner
-//! has, and gives the advice for the first file that is missing.
+//! has, and gives the advice for the first file that is disputed or missing.
 
 use waybill_rules::file_set::FileSet;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::policy::Conditions;
+use waybill_store::owed::problems::ProblemOfDelivery;
 
+use super::alert::is_about_changed_file;
 use super::{Record, Story};
 use crate::words::quoted;
 
@@ -49,8 +51,12 @@ pub(super) fn story(record: &Record) -> Story {
         story.notes = std::iter::once(member.headline).chain(member.notes).collect();
         story.notes.retain(|note| Some(note) != remark(&awaited.conditions).as_ref());
         // The full explanation shows the status in place of the notes, and the member's steps refer to its cause.
-        if awaited.job.status == Status::Failed {
+        let is_disputed = disputed_member(record).is_some();
+        if awaited.job.status == Status::Failed || is_disputed {
             story.status = format!("{} {}", story.status, story.notes.join(" "));
+        }
+        if is_disputed && awaited.partner.alert.is_some() {
+            story.to_the_partner = member.to_the_partner;
         }
     }
     story
@@ -59,6 +65,18 @@ pub(super) fn story(record: &Record) -> Story {
 /// The member that the job of a set waits for, and whose notes and advice stand for the set's.
 pub(super) fn awaited_member(record: &Record) -> Option<&Record> {
     record.member_in_the_way.as_deref().filter(|_| !(record.held || record.key_in_doubt() || record.is_purged()))
+}
+
+/// The awaited member, if a check found its delivered file gone, changed or back.
+pub(super) fn disputed_member(record: &Record) -> Option<&Record> {
+    awaited_member(record).filter(|member| member.problem.as_ref().is_some_and(is_about_changed_file))
+}
+
+/// The member whose delivered file one of these problems disputes, if the conditions are those of a set's own job.
+pub(super) fn member_with_dispute(conditions: &Conditions, problems: &[ProblemOfDelivery]) -> Option<uuid::Uuid> {
+    let (_, members) = conditions.set.as_ref().filter(|set| !set.is_member())?.files.split_last()?;
+    let mut disputed = problems.iter().filter(|problem| is_about_changed_file(problem)).filter_map(|one| one.job);
+    disputed.find(|job| members.iter().any(|member| member.job == *job))
 }
 
 /// True if the job has failed in the middle of its set and its stored file is gone, as it is after a restore.

@@ -210,7 +210,7 @@ pub struct Record {
     pub(crate) family: Family,
     partner: PartnerSide,
     pub(crate) rows: Option<RowsOfJob>,
-    /// If the job is that of a set: the member that it waits for, unless that is being sent.
+    /// If the job is that of a set: the member that is disputed, or that it waits for unless that is being sent.
     member_in_the_way: Option<Box<Record>>,
 }
 

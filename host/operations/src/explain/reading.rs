@@ -65,28 +65,35 @@ fn key_of_problem<'a>(job: &'a Job, conditions: &'a Conditions) -> &'a str {
 impl Record {
     /// The job is read before its events. An outcome and its event are one commit, so the events are never behind the state.
     pub(crate) async fn read(pool: &Pool, job: Job) -> Result<Self, StoreError> {
-        Self::read_alone(pool, job).await?.with_member(pool).await
+        let (record, common) = Self::read_with_common(pool, job).await?;
+        record.with_member(pool, &common).await
     }
 
     /// Like [`Self::read`], for each of these jobs.
     pub(super) async fn read_all(pool: &Pool, jobs: Vec<Job>) -> Result<Vec<Self>, StoreError> {
         let (families, conditions) = Box::pin(Family::read_all(pool, &jobs)).await?;
         let common = Box::pin(Common::read(pool, &jobs, conditions)).await?;
-        let read =
-            async |(job, family)| Box::pin(Self::with(pool, job, family, &common)).await?.with_member(pool).await;
+        let read = async |(job, family)| {
+            Box::pin(Self::with(pool, job, family, &common)).await?.with_member(pool, &common).await
+        };
         try_join_all(jobs.into_iter().zip(families).map(read)).await
     }
 
     /// Leaves out the member that the job of a set waits for.
     pub(super) async fn read_alone(pool: &Pool, job: Job) -> Result<Self, StoreError> {
+        Ok(Self::read_with_common(pool, job).await?.0)
+    }
+
+    async fn read_with_common(pool: &Pool, job: Job) -> Result<(Self, Common), StoreError> {
         let jobs = std::slice::from_ref(&job);
         let (mut families, conditions) = Box::pin(Family::read_all(pool, jobs)).await?;
         let common = Box::pin(Common::read(pool, jobs, conditions)).await?;
-        Box::pin(Self::with(pool, job, families.pop().unwrap_or_default(), &common)).await
+        Ok((Box::pin(Self::with(pool, job, families.pop().unwrap_or_default(), &common)).await?, common))
     }
 
-    async fn with_member(mut self, pool: &Pool) -> Result<Self, StoreError> {
-        if let Some(id) = file_set::member_in_the_way(&self.job, &self.conditions)
+    async fn with_member(mut self, pool: &Pool, common: &Common) -> Result<Self, StoreError> {
+        if let Some(id) = file_set::member_with_dispute(&self.conditions, &common.problems)
+            .or(file_set::member_in_the_way(&self.job, &self.conditions))
             .or(file_set::queued_member(&self.job, &self.conditions))
             && let Some(member) = store::find_job(pool, id).await?
         {

@@ -6,6 +6,7 @@ mod automatic_retries;
 mod counters;
 mod destination_rules;
 mod evidence;
+mod missing_files;
 mod names;
 mod order;
 mod power_failure;

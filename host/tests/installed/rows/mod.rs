@@ -17,7 +17,7 @@ mod plans;
 mod promise;
 mod purged;
 mod questions;
-mod sets;
+pub(super) mod sets;
 mod single_rows;
 mod sources;
 mod status;

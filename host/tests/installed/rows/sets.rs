@@ -6,7 +6,7 @@ use waybill_tests::{ApiHost, SftpPartner};
 use super::{DESTINATIONS, MANIFEST, ids, lines, payments, sql, state};
 
 /// Four payments, in two files and a manifest.
-pub(super) async fn with_manifest(send: &str, rules: &str) -> anyhow::Result<SftpPartner> {
+pub async fn with_manifest(send: &str, rules: &str) -> anyhow::Result<SftpPartner> {
     Ok(split_into_set(payments(&[KEEPS], send, rules).await?))
 }
 

@@ -63,9 +63,8 @@ pub(super) struct Choice {
 
 pub(super) async fn choose(pool: &Pool, record: &Record) -> Result<Choice, OperationError> {
     let mut next = record.offered_steps();
-    if let Some(file) = unknown_file_of_set(record) {
-        let advice = "Another file of this set may have arrived. Settle its outcome first.".to_owned();
-        let recommended = Recommendation::new(record, (advice, Some(Action::Explain(file))));
+    if let Some((advice, file)) = more_urgent_file_of_set(record) {
+        let recommended = Recommendation::new(record, (advice.to_owned(), Some(Action::Explain(file))));
         return Ok(Choice { recommended: Some(recommended), next, ..Choice::default() });
     }
     let subject = file_set::awaited_member(record).unwrap_or(record);
@@ -115,11 +114,16 @@ const fn is_retry(action: &Action) -> bool {
     )
 }
 
-/// Another file of a failed job's set, whose outcome must be settled before anything else.
-fn unknown_file_of_set(record: &Record) -> Option<JobRef> {
+/// Another file of the job's set, whose outcome must be decided before anything else, and the advice that says so.
+fn more_urgent_file_of_set(record: &Record) -> Option<(&'static str, JobRef)> {
+    if let Some(member) = file_set::disputed_member(record) {
+        return Some(("One file of this set is disputed. Follow the advice for that file.", (&member.job).into()));
+    }
     let (job, file) = (&record.job, record.conditions.set.as_ref().and_then(FileSet::missing)?);
     let is_unknown = file.status == Status::OutcomeUnknown && file.delivery_key != job.delivery_key;
-    (is_unknown && job.status == Status::Failed && !record.held).then_some(JobRef { tenant: job.tenant, id: file.job })
+    let advice = "Another file of this set may have arrived. Settle its outcome first.";
+    (is_unknown && job.status == Status::Failed && !record.held)
+        .then_some((advice, JobRef { tenant: job.tenant, id: file.job }))
 }
 
 /// The action that ends a delivery which is no longer needed. Dismissing is enough only if nothing of it can still be
