@@ -210,6 +210,9 @@ async fn a_reader_that_is_added_later_takes_its_rows_and_contests_a_match() -> a
     let whole = acme.read(manifest)?;
     std::fs::write(acme.path(manifest), whole.split_once("[answers]").unwrap().0)?;
     acme.until(has_reader, "f").await?;
+    // A poll that is still running would read the first file with the removed reader.
+    let polls = "SELECT 'polls', count(token) FROM answer_folders JOIN destinations ON id = destination_id";
+    acme.until(&format!("psql $DB -Atc \"{polls} WHERE name = 'wages'\""), "polls|0").await?;
     put(&acme, "theirs", "row,result\n3,rejected\n", 1).await?;
     put(&acme, "both", "row,result\n2,rejected\n", 1).await?;
     assert_eq!(figures(&acme, "goods"), "2 1 0");
