@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-latest=090ada9f8e669878b725b342900cec30fcd5a1de
+latest=d57b1d2b7393fb4aebdc289ad9561dda82eb6ff0
 # The last release whose plugins use an interface that the host serves through an adapter.
 version_0_4_0=598505f9be97141d4988e17a5d5af79f63285851
 

@@ -52,7 +52,7 @@ async fn ops_01_two_concurrent_migrations_apply_each_step_once_and_report_what_t
 }
 
 /// The last migration of the latest release. `CONTRIBUTING.md` says when to raise it.
-const RELEASED_SCHEMA: i64 = 121;
+const RELEASED_SCHEMA: i64 = 128;
 /// Whether hosts of the latest release may keep running on the new schema.
 const IS_ROLLING_UPGRADE: bool = false;
 

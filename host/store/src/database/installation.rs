@@ -33,7 +33,7 @@ pub enum SchemaError {
     #[error("this database has no Waybill schema; check its address, or run `waybill migrate`")]
     Missing,
     #[error(
-        "the database has schema {found:04}, and this program needs {needed:04}; stop all hosts of version 0.6.0 or earlier, back up the database, and then run `waybill migrate`"
+        "the database has schema {found:04}, and this program needs {needed:04}; stop all hosts of version 0.7.0 or earlier, back up the database, and then run `waybill migrate`"
     )]
     Older { found: i64, needed: i64 },
     #[error(

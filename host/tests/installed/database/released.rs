@@ -99,6 +99,22 @@ async fn the_database_of_0_6_0_is_migrated_with_every_row_and_every_job_is_expla
 }
 
 #[tokio::test]
+async fn the_database_of_0_7_0_is_migrated_with_every_row_and_every_job_is_explained() -> anyhow::Result<()> {
+    let database = Database::empty("UTF8").await?;
+    let installation = migrated(&database, "0.7.0", "applied 0129").await?;
+    let states = explain_every_job(&installation, 51);
+    assert!(states.contains("Completed") && states.contains("Queued"), "{states:?}");
+    for bundle in ["bills", "dues", "halves", "orders", "pay", "prices"] {
+        installation
+            .ok(&format!("waybill plugin inspect {}/tests/released/bundles-0.7.0/{bundle}", repository().display()));
+    }
+    installation.run("waybill row find E7").says(0, &["refused it", "for resending"]);
+    installation.run("waybill status").says(4, &["dues", "halves"]);
+    installation.ok("waybill answer list; waybill schedule list; waybill audit; waybill database show");
+    Ok(())
+}
+
+#[tokio::test]
 async fn an_upgrade_opens_problems_for_the_failures_of_the_last_week_but_not_for_older_ones() -> anyhow::Result<()> {
     let dump = released_dump("0.2.0");
     for (days_ago, expected) in [(6, &["failed", "rejected", "unknown"][..]), (9, &["unknown"])] {

@@ -1,0 +1,1 @@
+-- Version 0.8.0 is installed with the hosts stopped. An overlooked host of an earlier one stops when it sees this number.
