@@ -36,6 +36,11 @@ mod version_0_6_0 {
     include!("callers/waybill-0.6.0.rs");
 }
 
+#[allow(warnings, clippy::all, clippy::pedantic, clippy::restriction, reason = "generated code that is never run")]
+mod version_0_7_0 {
+    include!("callers/waybill-0.7.0.rs");
+}
+
 /// Each line has a schema's name and its properties, which show whether the name has passed to another type.
 #[test]
 fn the_openapi_document_keeps_the_names_of_its_released_schemas() {

@@ -25,3 +25,8 @@ mod version_0_5_0 {
 mod version_0_6_0 {
     include!("../../../tests/released/callers/waybill_guest-0.6.0.rs");
 }
+
+#[allow(warnings, clippy::all, clippy::pedantic, clippy::restriction, reason = "generated code that is never run")]
+mod version_0_7_0 {
+    include!("../../../tests/released/callers/waybill_guest-0.7.0.rs");
+}
