@@ -83,12 +83,13 @@ FROM answer_concerns
 -- At a retired destination, a failure to fetch answers matters only while some are still expected.
 WHERE kind <> 'answers_not_fetched' OR NOT is_retired(destination_id) OR (awaited_answers(destination_id)).files > 0
 UNION ALL
--- A ledger has an open question, such as whether a new source has the same rows. `awaited_confirmations` lists the two
--- reasons that are left out here: a restore, and earlier files whose rows the ledger may lack.
+-- A ledger has an open question, such as whether a new source has the same rows. `awaited_confirmations` lists the
+-- reasons that are left out here: a restore, earlier files whose rows the ledger may lack, and a first file.
 SELECT 'rows_question', destination_id, NULL, 'ledger', NULL, NULL
 FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL AND send <> 'all') AS keyed,
      why_rows_wait(destination_id) AS why
-WHERE why NOT IN ('restored', 'earlier_files') AND (SELECT enabled FROM destinations WHERE id = destination_id)
+WHERE why NOT IN ('restored', 'earlier_files', 'first_file')
+  AND (SELECT enabled FROM destinations WHERE id = destination_id)
 UNION ALL
 -- A batch without a job, such as a balance, has found owed rows that need a decision. `why` is the id of the latest
 -- such batch, so that further rows are announced too. A balance that is still running may yet make its rows due.
@@ -332,11 +333,11 @@ JOIN export_jobs AS job
 CROSS JOIN LATERAL blocking_file(job) AS file
 WHERE destination.contract ->> 'overwrites_last' IS NOT NULL AND file.adopted_by IS NULL AND NOT file.overtaken
 UNION ALL
--- The ledger may lack sent rows, because the database was restored or because of files that it does not know.
+-- The ledger may lack sent rows, because it is new, was restored, or does not know some files.
 SELECT 'rows_held', destination_id, NULL, why
 FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL) AS keyed,
      why_rows_wait(destination_id) AS why
-WHERE why IN ('restored', 'earlier_files')
+WHERE why IN ('restored', 'earlier_files', 'first_file')
   AND (why = 'restored' OR (SELECT enabled FROM destinations WHERE id = destination_id))
   -- After a recovery from journals, the hosts end this wait by themselves once they have read the partner's answers. So
   -- it is not reported during the first hour.

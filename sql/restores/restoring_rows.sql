@@ -125,13 +125,14 @@ BEGIN
       )
     ORDER BY secret = journaled.secret DESC LIMIT 1;
     -- The publish shows that the ledger had no open question then, so the question is cleared, except for `takeover`.
+    -- The ledger was also confirmed, although the journals of version 0.7.0 do not say when.
     UPDATE row_records
     SET (secret, receiver, sources, key_type, checked_since, scopes_past_purge, lacks_earlier_files, question) = (
         journaled.secret, journaled.receiver, journaled.sources, journaled.key_type,
         greatest(journaled.checked_since, CASE WHEN secret = journaled.secret THEN checked_since END),
         journaled.scopes_past_purge,
         journaled.lacks_earlier_files, CASE WHEN question = 'takeover' THEN question END
-    )
+    ), confirmed_at = coalesce(journaled.confirmed_at, confirmed_at, clock_timestamp())
     WHERE id = ledger.id;
     RETURN ledger;
 END $$;

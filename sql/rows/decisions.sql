@@ -41,6 +41,7 @@ BEGIN
     FROM unnest(keys) WITH ORDINALITY AS one (key, place),
          LATERAL (SELECT digest FROM row_debts WHERE key = one.key LIMIT 1) AS owed_row;
     DELETE FROM row_debts WHERE key = ANY (keys);
+    PERFORM confirm_new_ledger(of_ledger);
     PERFORM audit_row_decision(
         skip, int4multirange(int4range(0, cardinality(keys))), person, stated_reason,
         CASE WHEN of_job IS NULL THEN 'missed' ELSE 'owed' END, of_job

@@ -167,6 +167,7 @@ BEGIN
     -- may have been lost.
     UPDATE row_records AS ledger
     SET lacks_earlier_files = false, known_system = here.system, known_timeline = here.timeline,
+        confirmed_at = coalesce(confirmed_at, clock_timestamp()), question = nullif(question, 'first_file'),
         checked_since = CASE
             WHEN why_ledger_waits(ledger) IN ('restored', 'earlier_files') THEN 'infinity'
             ELSE checked_since

@@ -323,7 +323,10 @@ BEGIN
             PERFORM start_new_ledger(ledger, of_question);
         END IF;
     END LOOP;
-    UPDATE row_records SET last_answer = is_yes WHERE destination_id = destination;
+    UPDATE row_records
+    SET last_answer = is_yes, confirmed_at = coalesce(confirmed_at, clock_timestamp()),
+        question = nullif(question, 'first_file')
+    WHERE destination_id = destination;
     -- The limit keeps the transaction short. Further jobs go on at their next regular wake-up.
     PERFORM wake_job(id)
     FROM (
@@ -360,6 +363,15 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         WHEN 'earlier_files' THEN jsonb_build_object(
             'write_offs', nullif(former_write_offs(destination), 0), 'is_new', has_new_ledger(destination)
         )
+        WHEN 'first_file' THEN jsonb_build_object(
+            'first_rows', question_about::bigint,
+            'period_start', (
+                SELECT scope ->> 'period_start'
+                FROM export_jobs
+                WHERE destination_id = destination AND status = 'Queued'
+                ORDER BY (scope ->> 'period_start') IS NULL, created_at LIMIT 1
+            )
+        )
         WHEN 'takeover'
             THEN (
                 SELECT jsonb_build_object('other_destination', name) FROM destinations WHERE id::text = question_about
@@ -377,7 +389,8 @@ COMMENT ON FUNCTION describe_ledger_question IS
     'Returns the facts behind the open question about a destination''s ledgers, or null if there is none. `wait` is '
     'its code, and `was` and `now` are the former and the new receiver, source or key type. was_used_before says that '
     'an earlier ledger would be resumed. For a ledger that needs confirmation (earlier_files), write_offs counts the '
-    'rows written off in retired ledgers, and is_new says that the destination has never sent a file.';
+    'rows written off in retired ledgers, and is_new says that the destination has never sent a file. For first_file, '
+    'first_rows counts the rows that the build has found, and period_start is that of the oldest waiting job.';
 GRANT EXECUTE ON FUNCTION describe_ledger_question TO waybill_api, waybill_corrector, waybill_reader,
     waybill_reconciler, waybill_recovery, waybill_worker;
 

@@ -461,19 +461,17 @@ COMMENT ON FUNCTION doctor_notes_on_rows IS
 GRANT EXECUTE ON FUNCTION doctor_notes_on_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION unknown_rows(keys uuid[], needs_values boolean DEFAULT false) RETURNS uuid[]
+CREATE FUNCTION unknown_rows(keys uuid[]) RETURNS uuid[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
     SELECT ARRAY(
         SELECT one
         FROM unnest(keys) AS one
-        WHERE (
-              SELECT digest IS NOT NULL OR NOT needs_values FROM row_entries WHERE key = one AND is_current
-          ) IS NOT TRUE
+        WHERE (SELECT digest FROM row_entries WHERE key = one AND is_current) IS NULL
           AND (SELECT true FROM row_debts WHERE key = one) IS NULL
           AND (SELECT true FROM withdrawn_rows WHERE key = one) IS NULL
     )
 $$;
 COMMENT ON FUNCTION unknown_rows IS
-    'Returns those of these keys that have no current entry in a ledger, and are neither owed nor withdrawn. With '
-    'needs_values, the entry of a key that was skipped without being in the query does not count.';
+    'Returns those of these keys that have no current entry in a ledger, and are neither owed nor withdrawn. The '
+    'entry of a key that was skipped without being in the query does not count, because it may be a mistake too.';
 GRANT EXECUTE ON FUNCTION unknown_rows TO waybill_api, waybill_worker;

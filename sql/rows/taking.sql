@@ -154,6 +154,10 @@ BEGIN
                 ),
                 -- True if the host must call note_rereads for the already sent rows that it reads.
                 'notes_rereads', batch.reads_since IS NOT NULL,
+                -- True if the host must only count the rows, and call note_first_rows if there are any.
+                'only_counts', ledger.confirmed_at IS NULL
+                    AND ledger.send <> 'all'
+                    AND was_started_by_schedule(this_job),
                 -- How many owed rows earlier builds have found invalid.
                 'bad_rows', (
                     SELECT count(*) FROM owed_rows_in(ledger.id) AS owed_row WHERE needs_person AND owed_row.why = 'bad'
@@ -509,6 +513,8 @@ BEGIN
         ));
     END IF;
     PERFORM report_stuck_owed_rows(this_batch.record_id);
+    PERFORM confirm_new_ledger(this_batch.record_id)
+    WHERE this_batch.kind = 'skip' OR this_batch.is_whole OR this_batch.rows_taken > 0;
     -- A skip is a person's decision, so it goes into the audit log.
     PERFORM audit_row_decision(
         of_batch, int4multirange(int4range(0, rows_offered)), this_batch.decided_by, this_batch.reason, 'skipped', NULL

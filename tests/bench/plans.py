@@ -59,6 +59,7 @@ EXEMPT = {
     "It lists the rows of a wholly refused file once.": "record_differences",
     "They are about jobs and batches, and not their rows.": """abandon_skip claim_balance guard_partly_accepted
         note_dropped_rows note_earlier_files note_latest_creation has_new_ledger rewind_watermark
+        note_first_rows confirm_new_ledger confirm_ledgers_by_job was_started_by_schedule
         is_numbered_differently admit_build""",
 }
 

@@ -233,7 +233,9 @@ fn line_of_rows(rows: &RowsInHold) -> AutomationLine {
     let destination = &rows.destination_name;
     let text = match rows.waits_because {
         None => format!("The ledger of {destination} needs no confirmation."),
-        Some(why) if why.is_question() => format!("The ledger of {destination} needs confirmation. {}", why.sentence()),
+        Some(why) if why.is_question() || why == RowsWait::FirstFile => {
+            format!("The ledger of {destination} needs confirmation. {}", why.sentence())
+        }
         Some(why) => {
             let lacking = if why == RowsWait::Restored {
                 "during the time that the database lost"

@@ -6,6 +6,9 @@ use waybill_rules::rows::RowsWait;
 use waybill_store::rows::change::{self, LedgerChange};
 use waybill_store::{Pool, StoreError};
 
+use crate::titles::of_query;
+use crate::words::counted;
+
 pub(crate) async fn describe(pool: &Pool, destination: Uuid) -> Result<Option<String>, StoreError> {
     Ok(change::read(pool, destination).await?.as_ref().and_then(sentence))
 }
@@ -27,6 +30,11 @@ pub(crate) fn sentence(change: &LedgerChange) -> Option<String> {
         RowsWait::EarlierFiles => format!(
             "Rows that were skipped or written off under the previous row key ({} in total) must be skipped again.",
             change.write_offs?
+        ),
+        RowsWait::FirstFile => format!(
+            "The first build has found {}{}.",
+            change.first_rows.map_or_else(|| "rows".to_owned(), |rows| counted(rows, "row")),
+            of_query(query)
         ),
         RowsWait::Takeover => format!("The other destination is {}.", change.other_destination.as_ref()?),
         RowsWait::Restored | RowsWait::Purged => return None,

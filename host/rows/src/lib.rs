@@ -16,6 +16,6 @@ pub use balance::{Balance, BalancedQuery};
 pub use notes::{lag_in_words, source_notes};
 pub use previewed::PreviewedRows;
 pub use repeats::{RepeatSearch, Repeats};
-pub use skip::{NamedKeys, Skip, SkipCounts, SkipError, loose_spelling};
+pub use skip::{NamedKeys, Skip, SkipCounts, SkipError};
 pub use taken::{RowsError, TakenRows};
 pub use values::RowValues;

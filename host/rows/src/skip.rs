@@ -1,7 +1,7 @@
 //! Carries out `waybill row skip`: marks the rows that a query returns now, or only those whose keys a person has
 //! named, as already sent. No file is built. A [`Record`] is the ledger of one query.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +10,6 @@ use time::OffsetDateTime;
 use tokio::sync::Mutex;
 use uuid::Uuid;
 use waybill_plugin::{Amounts, Destination, FilteredQuery, RowFilter, RowOffer, RowTaker};
-use waybill_rules::answers::identifiers::with_hyphens;
 use waybill_rules::zone::Zone;
 use waybill_source::{Origin, RowSecret, SourceError};
 use waybill_spool::Spool;
@@ -43,22 +42,8 @@ impl From<StoreError> for SkipError {
     }
 }
 
-/// The digest of each key that a person has named, with the digest of its [`loose_spelling`]. A key that a
-/// spreadsheet has rounded has no such spelling, because it may mean many rows.
-pub type NamedKeys = HashMap<Uuid, Option<Uuid>>;
-
-/// A digest that is equal for keys which a spreadsheet may turn into each other, such as `0998`, `998` and `998.0`.
-pub fn loose_spelling<'a>(secret: &RowSecret, key: impl IntoIterator<Item = &'a str>) -> Uuid {
-    let loose = |value: &str| {
-        let whole = with_hyphens(value.trim());
-        let value = whole.as_deref().unwrap_or(value.trim());
-        let value = if value.contains('.') { value.trim_end_matches('0').trim_end_matches('.') } else { value };
-        let parts = value.trim_start_matches(['+', '\'']).split_inclusive(|one: char| !one.is_ascii_digit());
-        parts.map(|part| part.trim_start_matches('0').to_lowercase()).collect::<String>()
-    };
-    let values: Vec<_> = key.into_iter().map(loose).collect();
-    secret.key(values.iter().map(String::as_str))
-}
+/// The digests of the keys that a person has named.
+pub type NamedKeys = HashSet<Uuid>;
 
 pub struct Skip<'a> {
     pub destination: &'a Destination,
@@ -69,7 +54,7 @@ pub struct Skip<'a> {
     /// Who decides, and why. A dry run has none, and writes nothing.
     pub decision: Option<(String, String)>,
     pub within: Duration,
-    /// The person confirms that the named keys are right, even if they are unknown or resemble other keys.
+    /// The person confirms that the named keys are right, even if they are unknown.
     pub anyway: bool,
 }
 
@@ -85,8 +70,6 @@ pub struct SkipCounts {
     pub not_returned: u64,
     /// The keys that the query did not return, and that the ledger does not have either.
     pub unknown: Vec<Uuid>,
-    /// The keys that the query did not return, and that look rounded or resemble the key of an unsent row.
-    pub misspelt: Vec<Uuid>,
 }
 
 impl Skip<'_> {
@@ -146,8 +129,6 @@ impl Skip<'_> {
             reads_status: batch.is_none() || decisions::has_unsettled_files(pool, *record).await?,
             unseen: self.only.clone().map(Mutex::new),
             secret: RowSecret::new(&secret.0),
-            spellings: self.only.iter().flat_map(HashMap::values).flatten().copied().collect(),
-            unsent_spellings: Mutex::default(),
             counts: Mutex::default(),
         });
         let query = FilteredQuery {
@@ -165,22 +146,15 @@ impl Skip<'_> {
             Some(unseen) => std::mem::take(&mut *unseen.lock().await),
             None => NamedKeys::new(),
         };
-        let (not_returned, mut unknown) = (unseen.keys().copied().collect::<Vec<_>>(), Vec::new());
+        let (not_returned, mut unknown) = (Vec::from_iter(unseen), Vec::new());
         for keys in not_returned.chunks(CHUNK_KEYS) {
             unknown.extend(decisions::unknown(pool, keys).await?);
         }
-        let unsent = std::mem::take(&mut *recorder.unsent_spellings.lock().await);
-        let resembling = unseen.iter().filter(|(_, loose)| loose.is_some_and(|loose| unsent.contains(&loose)));
-        // An earlier skip may have recorded the same rounded key, so only a file proves that it is a real one.
-        let rounded: Vec<_> = unseen.iter().filter(|(_, loose)| loose.is_none()).map(|(key, _)| *key).collect();
-        let rounded = decisions::never_seen(pool, &rounded).await?;
-        let misspelt: Vec<_> =
-            resembling.map(|(key, _)| key).chain(&rounded).filter(|_| !self.anyway).copied().collect();
         if !self.anyway && self.only.as_ref().is_some_and(|named| named.len() == unknown.len()) {
             return Err(SkipError::NoMatch);
         }
-        // A misspelt key leaves the intended row unskipped, so jobs must wait until a person has confirmed the ledger.
-        if batch.is_some() && !misspelt.is_empty() {
+        // An unknown key may be misspelled. The intended row would then be sent, so jobs wait for a person.
+        if batch.is_some() && !self.anyway && !unknown.is_empty() {
             decisions::doubt(pool, *record).await?;
         }
         for keys in not_returned.chunks(CHUNK_KEYS) {
@@ -194,7 +168,7 @@ impl Skip<'_> {
         {
             return Err(RowsError::Lost.into());
         }
-        Ok(SkipCounts { not_returned: not_returned.len() as u64, unknown, misspelt, ..counts })
+        Ok(SkipCounts { not_returned: not_returned.len() as u64, unknown, ..counts })
     }
 }
 
@@ -209,33 +183,21 @@ struct Recorder {
     /// The named keys that the query has not returned yet.
     unseen: Option<Mutex<NamedKeys>>,
     secret: RowSecret,
-    /// The loose spellings of the named keys.
-    spellings: HashSet<Uuid>,
-    /// The loose spellings that also match a row which is neither named nor sent.
-    unsent_spellings: Mutex<HashSet<Uuid>>,
     counts: Mutex<SkipCounts>,
 }
 
 impl Recorder {
     async fn record_named(&self, offer: &RowOffer, unseen: &mut NamedKeys) -> Result<(), RowsError> {
-        let (mut named, mut similar) = (Vec::new(), Vec::new());
+        let mut named = Vec::new();
         let (offered, mut amounts) = (offer.amounts(), Amounts::default());
         let rows = offer.keys.iter().copied().zip(offer.digests.iter().copied());
         for (place, (row, key_values)) in rows.zip(offer.words()).enumerate() {
             let key_values: Vec<_> = key_values.into_iter().collect();
-            if unseen.remove(&row.0).or_else(|| unseen.remove(&self.without_hyphens(&key_values)?)).is_some() {
+            if unseen.remove(&row.0) || self.without_hyphens(&key_values).is_some_and(|key| unseen.remove(&key)) {
                 named.push(row);
                 amounts.values.extend(offered.values.get(place));
                 amounts.currencies.extend(offered.currencies.get(place));
-            } else if let Some(loose) = self.spellings.get(&loose_spelling(&self.secret, key_values)) {
-                similar.push((row, *loose));
             }
-        }
-        if !similar.is_empty() {
-            let ((keys, digests), spellings): ((Vec<_>, Vec<_>), Vec<_>) = similar.into_iter().unzip();
-            let unsent = decisions::unsent(&self.pool, self.record, &keys, &digests).await?;
-            let mut found = self.unsent_spellings.lock().await;
-            found.extend(spellings.into_iter().zip(unsent).filter_map(|(loose, is_unsent)| is_unsent.then_some(loose)));
         }
         let (keys, digests): (Vec<_>, Vec<_>) = named.into_iter().unzip();
         if keys.is_empty() { Ok(()) } else { self.record(&keys, &digests, amounts).await }

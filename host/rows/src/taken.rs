@@ -18,7 +18,7 @@ use waybill_source::{Origin, RowSecret};
 use waybill_spool::Spool;
 use waybill_store::rows::balance::OldRows;
 use waybill_store::rows::labels::{NewLabels, note_labels};
-use waybill_store::rows::{self, Beginning, BegunQuery, NewBatches, Opening, Taker, balance, preview};
+use waybill_store::rows::{self, Beginning, BegunQuery, NewBatches, Opening, Taker, balance, first_file, preview};
 use waybill_store::{Pool, StoreError};
 use waybill_telemetry::log::error_chain;
 
@@ -110,6 +110,7 @@ impl TakenRows {
                     secret: RowSecret::new(&begun.secret.0),
                     bad_rows: begun.bad_rows,
                     notes_rereads: begun.notes_rereads,
+                    only_counts: begun.only_counts,
                     watermark: begun
                         .watermark
                         .and_then(|at| passed_watermark(used.get(name)?, begun.delivered_until, at)),
@@ -127,9 +128,19 @@ impl TakenRows {
         &self.filter
     }
 
-    /// Why the ledger has refused the source of a query, if it has.
-    pub fn wait(&self) -> Option<RowsError> {
-        self.refusal.get().copied().and_then(wait_after)
+    /// Says why the job must wait after its build, if it must: the ledger has refused the source of a query, or is new
+    /// and needs a person's decision about the rows that the build has found.
+    pub async fn wait(&self) -> Result<Option<RowsError>, StoreError> {
+        let mut wait = self.refusal.get().copied().and_then(wait_after);
+        for (name, begun) in self.batches.iter().filter(|(_, begun)| begun.only_counts) {
+            let progress = self.filter.progress(name);
+            if progress.read > 0 {
+                let rows = (progress.stage == QueryStage::Ended).then_some(progress.read);
+                first_file::note_first_rows(&self.pool, begun.batch, rows).await?;
+                wait = Some(RowsError::Waits);
+            }
+        }
+        Ok(wait)
     }
 
     /// Ends the batches after the build. `reported` is the number of rows that the builder says it has written. A file
@@ -288,6 +299,7 @@ struct StoredBatch {
     secret: RowSecret,
     bad_rows: u64,
     notes_rereads: bool,
+    only_counts: bool,
     watermark: Option<String>,
     refusal: Arc<OnceLock<Opening>>,
     old_rows: OldRows,
@@ -337,6 +349,9 @@ impl StoredBatch {
     }
 
     async fn store(&self, offer: &RowOffer) -> Result<Vec<u32>, RowsError> {
+        if self.only_counts {
+            return Ok(Vec::new());
+        }
         let too_old = self.report_old_rows(offer).await?;
         let taken = rows::take(&self.pool, self.id, offer.first, &offer.keys, &offer.digests, &too_old, &offer.pieces)
             .await?

@@ -160,12 +160,13 @@ pub enum RowsWait {
     OtherKeyType,
     Takeover,
     Purged,
+    FirstFile,
 }
 
 impl RowsWait {
     /// True if a person ends the wait with yes or no, and not by adding rows to the ledger.
     pub const fn is_question(self) -> bool {
-        !matches!(self, Self::Restored | Self::EarlierFiles)
+        !matches!(self, Self::Restored | Self::EarlierFiles | Self::FirstFile)
     }
 
     pub const fn sentence(self) -> &'static str {
@@ -177,8 +178,14 @@ impl RowsWait {
             }
             Self::EarlierFiles => {
                 "The ledger may be missing rows that were sent or written off, because it is new or was purged, or a \
-                 skip had misspelled keys. Jobs are paused, because those rows would be sent. Add them with `waybill row \
+                 skip had unknown keys. Jobs are paused, because those rows would be sent. Add them with `waybill row \
                  skip --keys`, then run `waybill partner resume NAME --rows-complete`."
+            }
+            Self::FirstFile => {
+                "The ledger is new, so the first scheduled file would have every row that the query returns, however \
+                 old. Jobs are paused. To send those rows, run `waybill partner resume NAME --rows-complete --reason \
+                 WHY`. If the partner already has them, record them as sent with `waybill row skip NAME --all --reason \
+                 WHY`, or only some of them with `--keys FILE` in place of `--all`."
             }
             Self::OtherReceiver => {
                 "The destination has a new address. Is this the same receiver? Answer yes to send only new rows \

@@ -73,8 +73,8 @@ waybill row skip acme --keys received.csv --reason 'the partner has listed them'
         /// this or --keys is required.
         #[arg(long, conflicts_with = "key_file")]
         all: bool,
-        /// Confirm that the listed keys are correct, even if Waybill recognizes none of them or some resemble the keys
-        /// of unsent rows.
+        /// Confirm that keys which neither the query nor the ledger has are correct, as for a row that is on hold in
+        /// your database. Without it, jobs wait after such a skip.
         #[arg(long, requires = "key_file")]
         anyway: bool,
     },

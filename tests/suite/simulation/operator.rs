@@ -107,8 +107,7 @@ impl World {
             if wait != RowsWait::OtherReceiver && self.sends_changes {
                 self.may_repeat = self.partner.keys().copied().collect();
             } else if wait != RowsWait::OtherReceiver && !self.partner.is_empty() {
-                let only =
-                    Some(self.partner.keys().copied().map(self.digests().await?).map(|key| (key, Some(key))).collect());
+                let only = Some(self.partner.keys().copied().map(self.digests().await?).collect());
                 let skip = rows::SkipRequest {
                     query: None,
                     scope: BTreeMap::new(),

@@ -160,7 +160,8 @@ pub struct SkipRows {
     /// or `key_file` is required.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub all: bool,
-    /// Confirm that the named keys are right, although all are unknown or some resemble the keys of unsent rows.
+    /// Confirm that keys which neither the query nor the ledger has are right. Without it, jobs wait after such a skip,
+    /// and a list of only such keys is refused.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub anyway: bool,
     pub reason: Words,

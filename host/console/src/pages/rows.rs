@@ -28,7 +28,7 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
         .with(lines("key_file", "Keys", "Only these rows. One key per line, with commas between its columns."))
         .with(lines("scope", "Parameters", "One name=value per line. By default those of the next scheduled run."))
         .with(check("all", "Every row that the query returns was already sent"))
-        .with(anyway())
+        .with(check("anyway", "Keys that neither the query nor the ledger has are correct, so jobs need not wait"))
         .reason()
         .with(dry_run());
     let release = Form::new::<ReleaseRows>("Resend rows", known())

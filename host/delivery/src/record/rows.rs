@@ -55,7 +55,11 @@ impl JobRecord {
             noted.await.map_err(|error| end(&error.into()))?;
         }
         let taken = self.taken_rows.get();
-        let wait = taken.and_then(TakenRows::wait).or(seen.lacks_period.then_some(RowsError::Behind));
+        let wait = match taken {
+            Some(taken) => taken.wait().await.map_err(|error| end(&error.into()))?,
+            None => None,
+        };
+        let wait = wait.or(seen.lacks_period.then_some(RowsError::Behind));
         let notes = source_notes(seen, taken.map(TakenRows::filter));
         // A build that has failed may not have come far enough to notice anything.
         if (is_built || wait.is_some()) && (!notes.is_empty() || self.conditions.keyed.has_source_notes) {

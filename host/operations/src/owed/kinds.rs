@@ -187,7 +187,8 @@ fn of_concern(kind: &AttentionKind) -> Option<Texts> {
                      `waybill database recover`. If this finding remains, ask the partner for the keys of \
                      the rows they received, and add the keys of rows that you wrote off (`waybill partner show` counts \
                      those). Record them with `waybill row skip DESTINATION --keys FILE`, then run `waybill partner \
-                     resume DESTINATION --rows-complete --reason WHY`.",
+                     resume DESTINATION --rows-complete --reason WHY`. If the ledger is new and the partner has none of \
+                     the rows, only resume.",
         },
         AttentionKind::RowsQuestion => Texts {
             badge: "Jobs wait",

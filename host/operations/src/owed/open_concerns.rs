@@ -13,6 +13,8 @@ use crate::ledger_change;
 const RESTORED: &str = "the database was restored, so the ledger may be missing rows that were sent. Recover the \
     database first. If this item remains, skip those rows, then confirm the ledger";
 
+const FIRST_FILE: &str = "To send them, confirm the ledger. If the partner already has them, skip them";
+
 /// The concerns of some tenants and destinations or of all, the newest first.
 pub(crate) async fn read(
     pool: &Pool,
@@ -23,7 +25,7 @@ pub(crate) async fn read(
     let mut all = health::concerns(pool, tenants, destinations, most_of_a_kind).await?;
     for concern in &mut all {
         if concern.kind == AttentionKind::RowsQuestion
-            || (concern.kind == AttentionKind::RowsHeld && concern.subject == "earlier_files")
+            || (concern.kind == AttentionKind::RowsHeld && concern.subject != "restored")
         {
             concern.why = change::read(pool, concern.destination).await?.as_ref().and_then(cause_of_wait);
         }
@@ -60,6 +62,10 @@ fn subject_and_cause(concern: &Concern) -> Option<(String, Option<String>)> {
         }
         (AttentionKind::RowsHeld, "restored") => words("rows sent after the backup", Some(RESTORED)),
         (AttentionKind::RowsHeld, "earlier_files") => words("rows that were sent or written off earlier", recorded),
+        (AttentionKind::RowsHeld, "first_file") => {
+            let cause = recorded.into_iter().chain([FIRST_FILE]).collect::<Vec<_>>().join(" ");
+            words("the first scheduled file", Some(&cause))
+        }
         (AttentionKind::SmallExport, key) => match recorded? {
             "empty" => words(key, Some("the export is empty")),
             _ => words(key, Some("the export is much smaller than expected")),

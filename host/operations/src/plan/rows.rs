@@ -24,9 +24,8 @@ pub(super) fn compare(change: &Change<'_>, tried: &DryRun, plan: &mut Destinatio
         let facts = facts.and_then(ledger_change::sentence).map_or_default(|facts| format!(" {facts}"));
         plan.say(Level::Warning, "rows_wait", format!("{}{facts}", wait.sentence()));
     } else if change.before.is_none() && change.new.destination.version().rows.withholds() {
-        let sentence = "This destination starts with an empty ledger, so its first file has every row that the query \
-             returns. If the partner already has some, record them with `waybill row skip` before the first job, or \
-             move the database of the installation that sent them.";
+        let sentence = "This destination starts with an empty ledger. If its query returns rows, scheduled jobs wait \
+             until you send those with `waybill partner run`, or record them as sent with `waybill row skip`.";
         plan.say(Level::Warning, "new_ledger", sentence.to_owned());
     }
     for (name, _) in withholding(change)? {

@@ -7,7 +7,7 @@
 use std::collections::HashSet;
 
 use uuid::Uuid;
-use waybill_rows::{NamedKeys, loose_spelling};
+use waybill_rows::NamedKeys;
 use waybill_rules::answers::identifiers::{likely_spellings, with_hyphens};
 use waybill_source::RowSecret;
 use waybill_store::rows::records::Record;
@@ -22,8 +22,6 @@ use crate::words::{counted, grouped};
 /// A message names at most this many keys.
 const MOST_NAMED: usize = 10;
 const CHUNK_KEYS: usize = 10_000;
-/// A spreadsheet keeps this many digits of a number.
-const EXACT_DIGITS: usize = 15;
 
 pub(crate) const SPELLING: &str = "Enter keys exactly as the query returns them, with the same case and leading zeros.";
 
@@ -86,25 +84,7 @@ pub(crate) async fn named_rows(
 
 /// The digests of the keys in a file.
 pub async fn digests_in_file(pool: &Pool, record: &Record, text: &str) -> Result<NamedKeys, OperationError> {
-    let (rows, secret) = (named_rows(pool, record, &[], Some(text)).await?, RowSecret::new(&record.secret.0));
-    // A single long number can end in zeros by chance, but not all of them.
-    let mut long = rows.iter().flat_map(|(key, _)| key).filter_map(|value| inexact_digits(value));
-    let has_lost_digits = long.all(|rest| rest.bytes().all(|byte| byte == b'0'));
-    let is_rounded = |value: &String| has_exponent(value) || (has_lost_digits && inexact_digits(value).is_some());
-    let loose =
-        |key: &Key| (!key.iter().any(is_rounded)).then(|| loose_spelling(&secret, key.iter().map(String::as_str)));
-    Ok(rows.iter().map(|(key, id)| (*id, loose(key))).collect())
-}
-
-/// True of a number such as `1,23457E+18`.
-fn has_exponent(value: &str) -> bool {
-    value.to_uppercase().contains("E+") && value.trim().replace(',', ".").parse::<f64>().is_ok()
-}
-
-/// The digits of a long number that a spreadsheet replaces with zeros.
-fn inexact_digits(value: &str) -> Option<&str> {
-    let is_number = value.bytes().all(|byte| byte.is_ascii_digit());
-    value.get(EXACT_DIGITS..).filter(|rest| is_number && !rest.is_empty())
+    Ok(named_rows(pool, record, &[], Some(text)).await?.into_iter().map(|(_, id)| id).collect())
 }
 
 /// A question such as ` Did you mean “000417”?`, if a ledger has keys that resemble these unknown ones. Otherwise it is

@@ -9,10 +9,10 @@ use uuid::Uuid;
 use waybill_plugin::Destination;
 use waybill_rows::{NamedKeys, RowsError, Skip, SkipError};
 use waybill_rules::ids::{DestinationId, TenantId};
-use waybill_rules::rows::SendRule;
+use waybill_rules::rows::{RowsWait, SendRule};
 use waybill_spool::Spool;
 use waybill_store::Pool;
-use waybill_store::rows::records;
+use waybill_store::rows::{change, records};
 
 use super::keys::{SPELLING, named_rows, quoted};
 use super::records::{held, record_in_force, unanswered};
@@ -55,12 +55,15 @@ pub struct SkippedRows {
     pub already_sent: u64,
     /// How many of the named keys the query did not return. They count as sent all the same. Null without named keys.
     pub not_returned: Option<u64>,
-    /// The destination's jobs wait until a person confirms its ledger.
+    /// The destination's jobs wait until a person confirms its ledger, or would wait after this skip.
     pub awaits_confirmation: bool,
+    /// What the destination's jobs wait for after this skip.
+    #[serde(default)]
+    pub rows_wait: Option<RowsWait>,
     /// The named keys that neither the query nor the ledger has, each with the values of its columns.
     #[serde(default)]
     pub unknown_keys: Vec<Vec<String>>,
-    /// The named keys that the query did not return, and that look rounded or resemble the key of an unsent row.
+    /// The unknown keys that make jobs wait, because they may be misspelled. It is empty with `anyway`.
     #[serde(default)]
     pub misspelt_keys: Vec<Vec<String>>,
     /// What a worker returns in place of those two lists, because it gets only digests.
@@ -105,15 +108,17 @@ impl SkippedRows {
         }
         if !self.unknown_keys.is_empty() {
             sentences.push(format!(
-                "These keys are in neither the query's result nor the ledger, but are recorded anyway: {}. {SPELLING}",
+                "These keys are in neither the query's result nor the ledger, but count as sent too: {}.",
                 quoted(&self.unknown_keys)
             ));
         }
         if !self.misspelt_keys.is_empty() {
-            sentences.push(format!(
-                "These keys look rounded by a spreadsheet, or differ from those of unsent rows only in zeros, blanks or case: {}. The rows that they mean are not skipped, so correct the list, and skip them too.",
-                quoted(&self.misspelt_keys)
-            ));
+            let next = if self.dry_run {
+                "Correct them, or add `--anyway` if they are right, as for a row that the query does not return yet."
+            } else {
+                "If one is misspelled, the row that it means is not skipped, so skip that row too."
+            };
+            sentences.push(format!("{SPELLING} {next}"));
         }
         match self.send {
             SendRule::Changes if self.not_returned.is_some() => sentences.push(
@@ -130,22 +135,38 @@ impl SkippedRows {
             let pairs: Vec<_> = self.scope.iter().map(|(name, value)| format!("{name}={value}")).collect();
             sentences.push(format!("The parameters were {}.", pairs.join(", ")));
         }
-        if self.awaits_confirmation {
-            sentences.push(
-                "The destination's jobs wait until you have run `waybill partner resume NAME --rows-complete`."
+        match self.rows_wait {
+            None => {}
+            Some(RowsWait::FirstFile) => sentences.push(
+                "The destination's jobs still wait, because another query has a new ledger. Skip its rows with `--query`, \
+                 or send them with `waybill partner resume NAME --rows-complete`."
                     .to_owned(),
-            );
+            ),
+            Some(_) => sentences.push(format!(
+                "The destination's jobs {} until you have run `waybill partner resume NAME --rows-complete`.",
+                if self.dry_run { "would wait" } else { "wait" }
+            )),
         }
         sentences.join(" ")
     }
 }
 
 pub async fn skip(pool: &Pool, destination: &Destination, request: SkipRequest) -> Result<SkippedRows, OperationError> {
-    let SkipRequest { query, scope, only, decision, within, all, anyway } = request;
-    let [_, end] = waybill_rules::schedule::PERIOD;
+    let SkipRequest { query, mut scope, only, decision, within, all, anyway } = request;
+    let [start, end] = waybill_rules::schedule::PERIOD;
     let has_own_end = scope.contains_key(end);
     let record =
         record_in_force(pool, TenantId(destination.tenant), DestinationId(destination.id), query.as_deref()).await?;
+    // The period of a first file that waits lies before that of the next run, and its rows are meant too.
+    if let Some(earlier) = change::read(pool, destination.id).await?.and_then(|change| change.period_start)
+        && destination
+            .version()
+            .query_parameters
+            .get(&record.query)
+            .is_some_and(|used| used.iter().any(|name| name == start))
+    {
+        scope.entry(start.to_owned()).or_insert(earlier);
+    }
     let mut scope = Trial::read(pool, destination, TrialRequest { scope, ..TrialRequest::default() }).await?.scope;
     // The next run's period extends into the future, for which nothing can have been sent.
     if let Some(end) = scope.get_mut(end).filter(|_| !has_own_end && only.is_none()) {
@@ -165,8 +186,7 @@ pub async fn skip(pool: &Pool, destination: &Destination, request: SkipRequest) 
     if let Some(question) = wait.filter(|wait| wait.is_question()) {
         return Err(unanswered(pool, destination.id, question).await?);
     }
-    let awaits_confirmation = wait.is_some();
-    if awaits_confirmation
+    if wait.is_some()
         && only.is_none()
         && !all
         && decision.is_some()
@@ -180,6 +200,13 @@ pub async fn skip(pool: &Pool, destination: &Destination, request: SkipRequest) 
     let (dry_run, has_keys) = (decision.is_none(), only.is_some());
     let skip = Skip { destination, record: &record, scope: &scope, only, decision, within, anyway };
     let counts = Box::pin(skip.run(pool, &spool)).await.map_err(|error| not_skipped(error, within))?;
+    let misspelt = if anyway || record.send == SendRule::All { Vec::new() } else { counts.unknown.clone() };
+    let rows_wait = if dry_run {
+        let remaining = wait.filter(|wait| *wait != RowsWait::FirstFile);
+        remaining.or((!misspelt.is_empty()).then_some(RowsWait::EarlierFiles))
+    } else {
+        records::wait_of(pool, destination.id).await?
+    };
     Ok(SkippedRows {
         destination: destination.id,
         query: record.query,
@@ -190,10 +217,11 @@ pub async fn skip(pool: &Pool, destination: &Destination, request: SkipRequest) 
         unsettled: counts.unsettled,
         already_sent: u64::from(counts.offered).saturating_sub(counts.recorded),
         not_returned: has_keys.then_some(counts.not_returned),
-        awaits_confirmation: awaits_confirmation || !(dry_run || counts.misspelt.is_empty()),
+        awaits_confirmation: rows_wait.is_some(),
+        rows_wait,
         unknown_keys: Vec::new(),
         misspelt_keys: Vec::new(),
-        key_digests: has_keys.then_some([counts.unknown, counts.misspelt]),
+        key_digests: has_keys.then_some([counts.unknown, misspelt]),
     })
 }
 

@@ -23,6 +23,10 @@ pub struct LedgerChange {
     /// The destination has never sent a file, and nobody has skipped rows for it.
     #[serde(default)]
     pub is_new: bool,
+    /// How many rows the first build of a new ledger has found, if it has read them all.
+    pub first_rows: Option<u64>,
+    /// Where the periods of the jobs that wait for a new ledger begin.
+    pub period_start: Option<String>,
     /// The name of the destination whose ledger could be taken over.
     pub other_destination: Option<String>,
     /// The new settings already have a ledger.

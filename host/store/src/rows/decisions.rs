@@ -59,18 +59,6 @@ pub async fn standing(pool: &Pool, record: i32, keys: &[Uuid], digests: &[i64]) 
     run!(pool, "status_of_rows", query.fetch_one)
 }
 
-/// For each of these rows, whether it may still be sent.
-pub async fn unsent(pool: &Pool, record: i32, keys: &[Uuid], digests: &[i64]) -> Result<Vec<bool>, StoreError> {
-    let query = sqlx::query_scalar!(
-        r#"-- store::unsent_rows
-           SELECT ARRAY(SELECT one <> 'sent' FROM unnest(classify_rows($1, $2, $3)) AS one) AS "unsent!""#,
-        record,
-        keys,
-        digests
-    );
-    run!(pool, "unsent_rows", query.fetch_one)
-}
-
 /// The key digests of a ledger's rows that are in a job's file, without those that are owed again or were marked to be
 /// sent again.
 pub async fn keys_in_file(pool: &Pool, record: i32, job: Uuid) -> Result<Vec<Uuid>, StoreError> {
@@ -296,7 +284,7 @@ pub async fn rows_awaiting_decision(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uu
     run!(pool, "rows_awaiting_decision", query.fetch_one)
 }
 
-/// Those of these rows that are neither in the ledger nor owed.
+/// Those of these keys that no query has returned, as far as the ledgers know.
 pub async fn unknown(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::unknown_rows
@@ -304,16 +292,6 @@ pub async fn unknown(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError
         keys
     );
     run!(pool, "unknown_rows", query.fetch_one)
-}
-
-/// Those of these keys that no query has returned, as far as the ledgers know.
-pub async fn never_seen(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
-    let query = sqlx::query_scalar!(
-        r#"-- store::rows_never_seen
-           SELECT unknown_rows($1, true) AS "answer!""#,
-        keys
-    );
-    run!(pool, "rows_never_seen", query.fetch_one)
 }
 
 /// Makes jobs wait until a person has confirmed the ledger.

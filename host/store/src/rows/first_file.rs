@@ -1,4 +1,4 @@
-//! The guard against a new ledger that would send rows which the partner has from another installation.
+//! The guard against a new ledger that would send rows which the partner has from another tool or installation.
 
 use uuid::Uuid;
 
@@ -32,4 +32,15 @@ pub async fn note_earlier_files(
         names
     );
     run!(pool, "note_earlier_files", query.fetch_one)
+}
+
+/// Makes jobs wait because a batch that only counts has found rows. `rows` is `None` if it has not read them all.
+pub async fn note_first_rows(pool: &Pool, batch: i64, rows: Option<u32>) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::note_first_rows
+         SELECT FROM note_first_rows($1, $2)",
+        batch,
+        rows.map(i64::from)
+    );
+    run!(pool, "note_first_rows", query.execute).map(drop)
 }

@@ -102,6 +102,8 @@ pub struct BegunQuery {
     pub bad_rows: u64,
     /// The build must call [`note_rereads`], because a purge relies on that.
     pub notes_rereads: bool,
+    /// Nothing has confirmed the ledger, so this scheduled job must take no rows.
+    pub only_counts: bool,
 }
 
 /// Makes the rows of files that did not arrive owed again, and begins a batch for each query in `new.asked`.

@@ -72,19 +72,28 @@ async fn a_line_number_in_the_table_is_not_read_as_a_key() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn jobs_wait_after_a_skip_with_a_key_that_a_spreadsheet_has_rounded() -> anyhow::Result<()> {
-    let acme = partner(&["99999999998", "100000000123", "1234567890123456789", UUID]).await?;
-    let skip = |keys: &str| {
-        let command = format!("printf '{keys}' >keys; waybill row skip acme --keys keys --reason sent --json");
-        acme.ok(&command).json()
+async fn jobs_wait_after_a_skip_with_an_unknown_key_unless_the_person_says_that_it_is_right() -> anyhow::Result<()> {
+    let acme = partner(&["998", "1000", "1001", "2026-11", UUID]).await?;
+    let skip = |keys: &str, options: &str| {
+        acme.ok(&format!("printf 'id\\n998\\n{keys}' >keys; waybill row skip acme --keys keys --reason sent {options}"))
     };
+    let waits =
+        |keys: &str, options: &str| skip(keys, &format!("--json {options}")).json()["awaits_confirmation"] == true;
     let _host = acme.host().await?;
-    let whole = skip(&format!("99999999998\\n{}\\n7", UUID.replace('-', "")));
-    assert_eq!((&whole["not_returned"], &whole["awaits_confirmation"]), (&1.into(), &false.into()));
-    for rounded in ["1E+11", "1,23457E+18", "1234567890123450000", "1E+11", "1234567890123450000"] {
-        let skipped = skip(&format!("99999999998\\n{rounded}"));
-        assert_eq!((&skipped["misspelt_keys"][0][0], &skipped["awaits_confirmation"]), (&rounded.into(), &true.into()));
+    assert!(!waits(&UUID.replace('-', ""), ""));
+    assert!(!waits("7", "--anyway"));
+    skip("Nov-26", "--dry-run").says(0, &["“Nov-26”", "--anyway", "would wait"]);
+    // That an earlier skip has recorded the same key does not make it a real one.
+    for formatted in ["Nov-26", "1E+3", "1E+3"] {
+        assert!(waits(formatted, ""), "{formatted}");
         acme.ok("waybill partner resume acme --rows-complete --reason checked");
     }
+
+    skip("\"1,000\"", "").says(0, &["“1,000”", "--rows-complete"]);
+    acme.tells(&acme.create("a"), "unknown keys").await?;
+    skip("1000\\n2026-11", "");
+    acme.ok("waybill partner resume acme --rows-complete --reason corrected");
+    acme.becomes("a", "Completed").await?;
+    assert_eq!(super::ids(&acme, "a"), [1001]);
     Ok(())
 }

@@ -5,6 +5,7 @@ mod bad_rows;
 mod changed_minds;
 mod crossed;
 mod decisions;
+mod first_files;
 mod giving_up;
 mod keys;
 mod lists;

@@ -2,7 +2,7 @@
 
 use waybill_tests::sftp_partner::KEEPS;
 
-use super::{DESTINATIONS, add, dump_while_stopped, edited, ids, next_file, payments, sql, with_margin};
+use super::{DESTINATIONS, add, dump_while_stopped, edited, next_file, payments, sql, with_margin};
 use crate::answers::{BY_FILE, read_answers};
 use crate::database::recoveries::{recover, restore};
 
@@ -117,23 +117,6 @@ async fn a_build_that_extends_the_lookback_for_one_row_sends_no_other_old_row() 
     assert!(acme.run("waybill row owed acme").said.contains("3 rows are owed (older"));
     acme.ok("waybill row resend acme 4 --reason due");
     assert_eq!(next_file(&acme, "c").await?, [4]);
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn jobs_wait_after_a_skip_whose_keys_have_lost_their_leading_zeros() -> anyhow::Result<()> {
-    let acme = payments(&[KEEPS], "once", "").await?;
-    sql(&acme, "INSERT INTO source.payments VALUES (10)");
-    acme.edit(DESTINATIONS, "SELECT id,", "SELECT lpad(id::text, 2, '0') AS id,");
-    let _host = acme.host().await?;
-    let skip =
-        |keys: &str| acme.run(&format!("printf '{keys}' >keys; waybill row skip acme --keys keys --reason paid"));
-    skip(r"2\n10\n").says(0, &["“2”", "--rows-complete"]);
-    acme.tells(&acme.create("a"), "--rows-complete").await?;
-    skip(r"02\n").says(0, &["Skipped:", " 1 row"]);
-    acme.ok("waybill partner resume acme --rows-complete --reason corrected");
-    acme.becomes("a", "Completed").await?;
-    assert_eq!(ids(&acme, "a"), [1]);
     Ok(())
 }
 
