@@ -2042,7 +2042,7 @@ GRANT INSERT ON row_amounts TO waybill_worker;
 CREATE TABLE row_balances (
     -- The destination.
     destination_id uuid NOT NULL,
-    -- When a host runs the next balance, if the rules ask for one.
+    -- When a host runs the next balance, if the destination is balanced daily.
     due_at timestamp with time zone NOT NULL,
     -- The queries that were balanced last.
     query_digest text,
@@ -2059,7 +2059,11 @@ CREATE TABLE row_balances (
     -- How many of them had another amount. It is no longer used.
     changed_amounts bigint DEFAULT 0 NOT NULL,
     -- The counts and sums of the sentence, for each query. It has no key of a row.
-    figures jsonb
+    figures jsonb,
+    -- When the next full balance is due, which reads as far back as the ledger is complete. Null means now.
+    full_due_at timestamp with time zone,
+    -- Why the full balance could not finish, if it has failed on two days while a shorter one succeeded.
+    why_not_full text
 );
 ALTER TABLE row_balances ADD CONSTRAINT row_balances_pkey PRIMARY KEY (destination_id);
 ALTER TABLE row_balances ADD CONSTRAINT row_balances_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
@@ -2095,7 +2099,8 @@ CREATE TABLE row_batches (
     -- This is a keyed digest of the query's parameters, apart from its period. Each such scope has its own watermark.
     scope_digest bytea,
     -- The batch's query got this time as :delivered_until. For a balance, it is the value that a build would get, and
-    -- the query got horizon instead. It moves back when the batch's late rows become due, so that builds find them.
+    -- the query got horizon instead. It moves back when the batch's late rows become due, so that builds find them. A
+    -- build of a period has 1970, unless it read back to this earlier :period_start for owed rows.
     since timestamp with time zone,
     -- The watermark moves to this time once the batch has arrived. It is null if the batch must not move the watermark,
     -- for example because it did not read its query's whole result.
@@ -2136,7 +2141,8 @@ CREATE TABLE row_batches (
     period_end timestamp with time zone,
     -- The source had all changes up to this time.
     source_time timestamp with time zone,
-    -- A balance passed this time to the query as :delivered_until, to search further back for late rows.
+    -- A balance passed this time to the query as :delivered_until or :period_start, to search further back for late
+    -- rows.
     horizon timestamp with time zone,
     -- It takes at most this many rows.
     max_rows integer,
@@ -2162,9 +2168,13 @@ CREATE TABLE row_batches (
     reads_since timestamp with time zone,
     -- True if rows became due during the build, so that it may have passed over some of them. Otherwise null.
     may_lack_due_rows boolean,
-    -- This says what kept a build's query from reading old rows: watermark, period or none. A skip has none if it
-    -- records that a person lets the query read purged rows. It is null for other batches, and for builds before 0.7.0.
+    -- This says what kept the query of a build or balance from reading old rows: watermark, period or none. A skip has
+    -- none if it records that a person lets the query read purged rows. It is null for other batches, for builds before
+    -- 0.7.0 and for balances before 0.8.0.
     lower_bound text,
+    -- For a build whose lower bound is a period: an array of the job's period_start and period_end, as the job spells
+    -- them. A balance reads these periods again, also after a purge has erased the job's parameters.
+    period jsonb,
     CONSTRAINT ck_row_batches_kind CHECK (
 CASE kind
     WHEN 'file'::text THEN ((num_nonnulls(job_id, attempt_id) = 2) AND (num_nonnulls(decided_by, reason) = 0))
@@ -2350,6 +2360,9 @@ CREATE TABLE row_records (
     last_answer boolean,
     -- For each column of find_by, the time since which its values are recorded.
     searchable_since jsonb,
+    -- A balance has found that a wider period changes the rows of the queries with this digest, as with sums. They are
+    -- not balanced.
+    unbalanced_query text,
     CONSTRAINT ck_row_records_send CHECK ((send = ANY (ARRAY['once'::text, 'changes'::text, 'all'::text])))
 );
 ALTER TABLE row_records ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;

@@ -55,13 +55,11 @@ BEGIN
       AND EXISTS (
           SELECT FROM owed_rows_in(of_ledger) WHERE batch_id = origin.id AND why NOT IN ('late', 'unsure') OFFSET 0
       );
-    -- A withdrawn row must be found if it comes back. If the destination has no daily balance (`balance_seconds`) to do
-    -- that, each build reads back far enough.
-    IF withdrawn IS NOT NULL THEN
-        SELECT least(owed_since, CASE WHEN NOT rules -> 'rows' ? 'balance_seconds' THEN withdrawn END)
-        INTO owed_since
-        FROM destinations
-        WHERE id = (SELECT destination_id FROM row_records WHERE id = of_ledger);
+    -- A withdrawn row must be found if it comes back. If no daily balance does that, each build reads back far enough.
+    IF withdrawn IS NOT NULL
+       AND NOT is_balanced_daily((SELECT destination_id FROM row_records WHERE id = of_ledger))
+    THEN
+        owed_since := least(owed_since, withdrawn);
     END IF;
     RETURN least(watermark(of_ledger, scope), owed_since);
 END $$;
@@ -69,6 +67,49 @@ COMMENT ON FUNCTION delivered_until IS
     'Returns the value for a query''s :delivered_until. That is the watermark, or an earlier time if the query must '
     'read further back to find owed or withdrawn rows.';
 GRANT EXECUTE ON FUNCTION delivered_until TO waybill_api, waybill_worker;
+
+CREATE FUNCTION start_of_owed_periods(of_ledger integer, scope bytea) RETURNS timestamptz
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
+BEGIN
+    -- A build that has read only its own period has 1970 as `since`. Its owed rows wait for a retry of that period.
+    RETURN (
+        SELECT min(since)
+        FROM row_batches AS origin
+        WHERE record_id = of_ledger
+          AND has_debts
+          AND scope_digest = scope
+          AND since > 'epoch'
+          AND EXISTS (
+              SELECT FROM owed_rows_in(of_ledger) WHERE batch_id = origin.id AND why NOT IN ('late', 'unsure') OFFSET 0
+          )
+    );
+END $$;
+COMMENT ON FUNCTION start_of_owed_periods IS
+    'Returns the :period_start with which a query finds the rows that a balance has found and that are now due, or '
+    'null if there are none.';
+GRANT EXECUTE ON FUNCTION start_of_owed_periods TO waybill_api, waybill_worker;
+
+CREATE FUNCTION is_balanced_daily(destination uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT coalesce(
+            (rules #>> '{rows,balance_seconds}')::bigint > 0,
+            rules @? '$.rows.queries.*.created' OR EXISTS (
+                SELECT FROM row_records AS ledger
+                WHERE destination_id = destination
+                  AND retired_at IS NULL
+                  AND send <> 'all'
+                  AND last_lower_bound(ledger.id, NULL) <> 'none'
+            ),
+            false
+        )
+        FROM destinations
+        WHERE id = destination
+    );
+END $$;
+COMMENT ON FUNCTION is_balanced_daily IS
+    'True if hosts balance a destination every day. Its rule `balance` decides. Without that, they do if a query has a '
+    'lower bound that can hide a row, or names a creation time that can show a reused key.';
 
 CREATE FUNCTION rewind_watermark(batch row_batches) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -82,15 +123,17 @@ COMMENT ON FUNCTION rewind_watermark IS
 CREATE FUNCTION extend_lookback_for(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
     UPDATE row_batches AS origin
-    SET since = least(origin.since, balance.horizon)
+    -- Where the lower bound is a period, 1970 does not mean that the batch has read that far back.
+    SET since = least(CASE WHEN is_of_periods THEN nullif(origin.since, 'epoch') ELSE origin.since END, balance.horizon)
     FROM (
-        SELECT batch_id, min((SELECT min(horizon) FROM row_batches WHERE id IN (batch_id, seen_by))) AS horizon
+        SELECT batch_id, min((SELECT min(horizon) FROM row_batches WHERE id IN (batch_id, seen_by))) AS horizon,
+               bool_or((SELECT lower_bound = 'period' FROM row_batches WHERE id = seen_by)) AS is_of_periods
         FROM (
             SELECT DISTINCT batch_id, seen_by FROM row_debts WHERE key = ANY (keys) AND why IN ('late', 'unsure')
         ) AS late_row
         GROUP BY batch_id
     ) AS balance
-    WHERE origin.id = balance.batch_id;
+    WHERE origin.id = balance.batch_id AND balance.horizon IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION extend_lookback_for IS
     'Moves the `since` of the batches that found these late rows back to where the balance began to read (`horizon`). '

@@ -35,6 +35,8 @@ BEGIN
             SELECT id
             FROM row_batches AS origin
             WHERE record_id = batch.record_id AND has_debts AND kind = 'balance' AND finds_rows_of(batch, origin)
+              -- The build of a period may have been unable to read back to missed rows that a person has made due.
+              AND (batch.period IS NULL OR origin.since > origin.horizon)
         ))
           -- Only earlier balances have found the row, and no batch has taken it. A late row counts as gone only if this
           -- batch has read at least as far back as the balance that found it.

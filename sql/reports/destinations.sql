@@ -107,6 +107,7 @@ DECLARE
               AND stopped_at IS NULL
               AND seen_at > statement_timestamp() - interval '30 seconds'
         );
+    migrated_at timestamptz := (SELECT max(installed_on) FROM _sqlx_migrations);
 BEGIN
     RETURN QUERY
     SELECT jsonb_build_object(
@@ -142,21 +143,23 @@ BEGIN
                   )
             )
         END,
-        -- Null unless a daily balance is configured (`balance_seconds`) and a ledger has a batch. The next balance is
-        -- awaited since the last one ended. Before the first, it is awaited since the first batch or the activation of
-        -- this version, whichever is later. `rows_changed_at` is when a balance last found that a sent row had changed.
+        -- Null unless the destination is balanced daily and a ledger has a batch. The next balance is awaited since the
+        -- last one ended. Before the first, it is awaited since the first batch or the activation of this version,
+        -- whichever is later. An upgrade starts the wait anew, because it may have made the balance a daily one.
+        -- `rows_changed_at` is when a balance last found that a sent row had changed.
         'balance', (
             SELECT jsonb_build_object(
                 'why_incomplete', why_incomplete,
+                'why_not_full', why_not_full,
                 'rows_changed_at', rows_changed_at(destination.id),
                 'can_start', can_balance AND why_rows_wait(destination.id) IS NULL,
-                'awaited_since', coalesce(
+                'awaited_since', greatest(migrated_at, coalesce(
                     ended_at,
                     greatest(
                         first.began_at,
                         (SELECT max(in_force_since) FROM destination_versions WHERE destination_id = destination.id)
                     )
-                )
+                ))
             )
             FROM row_records AS ledger
             CROSS JOIN LATERAL (
@@ -166,7 +169,7 @@ BEGIN
             WHERE destination_id = destination.id
               AND retired_at IS NULL
               AND send <> 'all'
-              AND rules -> 'rows' ? 'balance_seconds'
+              AND is_balanced_daily(destination.id)
             ORDER BY first.began_at LIMIT 1
         ),
         'query_digest', (

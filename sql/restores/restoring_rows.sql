@@ -159,12 +159,13 @@ BEGIN
       AND began_at = lost_batch.began_at;
     IF NOT FOUND THEN
         INSERT INTO row_batches (
-            record_id, kind, job_id, attempt_id, send, began_at, scope_digest, since, counts_debts, period_end, max_rows
+            record_id, kind, job_id, attempt_id, send, began_at, scope_digest, since, counts_debts, period_end,
+            max_rows, period
         )
         VALUES (
             ledger.id, 'file', lost_batch.job_id, lost_batch.attempt_id, lost_batch.send, lost_batch.began_at,
             lost_batch.scope_digest, lost_batch.since, lost_batch.counts_debts, lost_batch.period_end,
-            lost_batch.max_rows
+            lost_batch.max_rows, lost_batch.period
         )
         RETURNING * INTO restored;
     END IF;

@@ -10,7 +10,9 @@
 -- (`are_related`). It is then recorded as late too, and the host calls send_rows_that_came_back once it has seen the
 -- others.
 
-CREATE FUNCTION begin_balance(of_ledger integer, query_run jsonb, check_back interval) RETURNS jsonb
+CREATE FUNCTION begin_balance(
+    of_ledger integer, query_run jsonb, check_back interval, periods_start timestamptz, periods_end timestamptz
+) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     ledger row_records;
@@ -27,9 +29,10 @@ BEGIN
     END IF;
     -- The horizon lies as far back as the caller asks, or as owed rows require. It stops short of purged rows, and is
     -- never later than the usual watermark.
-    INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, period_end, since, horizon)
-    SELECT of_ledger, 'balance', ledger.send, false, scope, (query_run ->> 'period_end')::timestamptz,
-           usual, least(usual, greatest(wanted, earliest_safe_watermark(ledger)))
+    INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, lower_bound, period_end, since, horizon)
+    SELECT of_ledger, 'balance', ledger.send, false, scope, query_run ->> 'lower_bound',
+           coalesce(periods_end, (query_run ->> 'period_end')::timestamptz), coalesce(periods_end, usual),
+           coalesce(periods_start, least(usual, greatest(wanted, earliest_safe_watermark(ledger), 'epoch')))
     FROM watermark(of_ledger, scope) AS usual,
          least(clock_timestamp() - check_back, delivered_until(of_ledger, scope)) AS wanted
     RETURNING * INTO this_batch;
@@ -40,10 +43,48 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION begin_balance IS
     'Begins the balance of one ledger. query_run says how the query will be run, as for begin_rows. check_back is how '
-    'far back to check. Returns the `batch`, the usual watermark (as `delivered_until`), the `horizon`, and whether a '
+    'far back to check. For a query with :period_start, periods_start is the horizon, and periods_end takes the place '
+    'of the watermark. Returns the `batch`, the usual watermark (as `delivered_until`), the `horizon`, and whether a '
     'purge has limited the horizon (`stops_at_purge`). Returns null in recovery mode, while a ledger needs a person''s '
     'decision, or if the query could read purged rows.';
 GRANT EXECUTE ON FUNCTION begin_balance TO waybill_worker;
+
+CREATE FUNCTION delivered_periods(of_ledger integer, of_scope text, check_back interval) RETURNS jsonb
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
+DECLARE
+    ledger row_records := (SELECT one FROM row_records AS one WHERE id = of_ledger);
+    scope bytea := sha256(ledger.secret || convert_to(of_scope, 'UTF8'));
+    back_to timestamptz := least(statement_timestamp() - check_back, start_of_owed_periods(of_ledger, scope));
+BEGIN
+    RETURN jsonb_build_object(
+        'now', statement_timestamp(), 'back_to', back_to, 'complete_since', earliest_safe_watermark(ledger),
+        'periods', ARRAY(
+            SELECT jsonb_build_object('period', period, 'began_at', began_at)
+            FROM row_batches AS batch
+            WHERE record_id = of_ledger
+              AND scope_digest = scope
+              AND period IS NOT NULL
+              AND coalesce(period_end, began_at) >= back_to
+              -- Most jobs have simply completed, which is much quicker to test.
+              AND CASE
+                  WHEN (SELECT status = 'Completed' FROM export_jobs WHERE id = batch.job_id) THEN true
+                  ELSE batch_has_arrived(batch)
+              END
+        )
+    );
+END $$;
+COMMENT ON FUNCTION delivered_periods IS
+    'Returns the `periods` of one scope whose files have arrived, or had nothing to send. A balance checks those that '
+    'have ended between `back_to` and `now`, unless they began before `complete_since`, which a purge sets.';
+GRANT EXECUTE ON FUNCTION delivered_periods TO waybill_worker;
+
+CREATE FUNCTION mark_unbalanced(of_ledger integer, query_digest text) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+    UPDATE row_records SET unbalanced_query = query_digest WHERE id = of_ledger
+$$;
+COMMENT ON FUNCTION mark_unbalanced IS
+    'Records that a wider period changes the rows of this version of a ledger''s query, so that it is not balanced.';
+GRANT EXECUTE ON FUNCTION mark_unbalanced TO waybill_worker;
 
 CREATE FUNCTION begin_search(of_batch bigint) RETURNS TABLE (batch bigint, back_to timestamptz)
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
@@ -311,26 +352,32 @@ DECLARE
     reason text;
     reported uuid[];
     reported_digests bigint[];
-    is_past_purge boolean;
+    may_be_incomplete boolean;
 BEGIN
+    -- A repeat takes exactly the rows of the earlier file, however old they are.
+    IF this_batch.repeats IS NOT NULL THEN
+        unsent := '{}';
+        RETURN;
+    END IF;
+    -- A wider period may include periods that were given up.
     SELECT CASE WHEN this_batch.since < checked_since THEN 'unsure' ELSE 'late' END,
-           coalesce(this_batch.since < earliest_safe_watermark(ledger), false)
-    INTO reason, is_past_purge
+           this_batch.period IS NOT NULL OR coalesce(this_batch.since < earliest_safe_watermark(ledger), false)
+    INTO reason, may_be_incomplete
     FROM row_records AS ledger
     WHERE id = this_batch.record_id
     FOR NO KEY UPDATE;
-    IF is_past_purge AND reports_purged THEN
+    IF may_be_incomplete AND reports_purged THEN
         reason := 'unsure';
-        is_past_purge := false;
+        may_be_incomplete := false;
     END IF;
     -- must_wait is true for a late row, and for a withdrawn one that needs a decision. Such a row keeps waiting, even
     -- if its values have changed. It is false for other owed or withdrawn rows, which the build may take, and null for
-    -- rows that are neither. If the query has read back past a purge, those last rows have most likely been sent and
-    -- purged, so they are left out of the file without being recorded as owed.
+    -- rows that are neither. If the ledger may be incomplete that far back, as after a purge, those last rows may have
+    -- been sent, so they are left out of the file without being recorded as owed.
     --
     -- Related rows that became due during this build wait for the next, because it may have passed some of them over.
-    SELECT coalesce(array_agg(key), '{}'), array_agg(key) FILTER (WHERE must_wait OR NOT is_past_purge),
-           array_agg(digests[place]) FILTER (WHERE must_wait OR NOT is_past_purge),
+    SELECT coalesce(array_agg(key), '{}'), array_agg(key) FILTER (WHERE must_wait OR NOT may_be_incomplete),
+           array_agg(digests[place]) FILTER (WHERE must_wait OR NOT may_be_incomplete),
            array_agg(key) FILTER (WHERE NOT withdrawn.needs_decision)
     INTO unsent, reported, reported_digests, come_back
     FROM classify_offered_rows(this_batch, keys, digests) AS one,
@@ -406,79 +453,3 @@ COMMENT ON FUNCTION finish_balance IS
     'Ends a balance that has read all its rows, and withdraws the owed rows that only balances had found and that it '
     'did not find again. Returns how many rows of its ledger and scope are withdrawn in total.';
 GRANT EXECUTE ON FUNCTION finish_balance TO waybill_worker;
-
-CREATE FUNCTION claim_balance(served uuid[], query_digests text[]) RETURNS uuid
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-DECLARE
-    claimed uuid;
-BEGIN
-    -- A destination's first balance is due a day after its first batch. A claim moves the due time an hour ahead, so if
-    -- the host dies during the balance, the next one begins an hour later.
-    INSERT INTO row_balances (destination_id, due_at, query_digest)
-    SELECT destination_id, min(began_at) + interval '1 day', query_digests[array_position(served, destination_id)]
-    FROM row_records AS ledger,
-         LATERAL (SELECT began_at FROM row_batches WHERE record_id = ledger.id ORDER BY id LIMIT 1) AS first
-    WHERE destination_id = ANY (served)
-    GROUP BY destination_id
-    ON CONFLICT DO NOTHING;
-    UPDATE row_balances
-    SET due_at = clock_timestamp() + interval '1 hour',
-        query_digest = query_digests[array_position(served, destination_id)]
-    WHERE destination_id = (
-        SELECT last.destination_id
-        FROM unnest(served, query_digests) AS host (id, digest)
-        JOIN row_balances AS last ON last.destination_id = host.id
-        JOIN destinations USING (id)
-        JOIN destination_versions AS version
-            ON version.destination_id = host.id AND in_force_since IS NOT NULL AND version.query_digest = host.digest
-        WHERE enabled
-          AND (due_at <= clock_timestamp() OR last.query_digest <> host.digest)
-          AND why_rows_wait(host.id) IS NULL
-          AND NOT installation_in_recovery_mode()
-        ORDER BY due_at LIMIT 1
-        FOR UPDATE OF last SKIP LOCKED
-    )
-    RETURNING destination_id
-    INTO claimed;
-    RETURN claimed;
-END $$;
-COMMENT ON FUNCTION claim_balance IS
-    'Claims and returns one of the served destinations whose daily balance is due, or whose queries have changed since '
-    'its last balance. query_digests identify the host''s queries for each, which must be those of the active version. '
-    'Returns null if there is none.';
-GRANT EXECUTE ON FUNCTION claim_balance TO waybill_worker;
-
-CREATE FUNCTION record_balance(
-    destination uuid, queries_digest text, summary text, failed boolean, batches bigint[], incomplete_reason text,
-    new_figures jsonb
-) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-BEGIN
-    -- The ledger may have lost rows in a restore or a change of its key. Back to this horizon, the balance has recorded
-    -- all of those as unsure, so any further row that turns up in that range is merely late.
-    UPDATE row_records AS ledger
-    SET checked_since = reached.horizon
-    FROM (
-        SELECT record_id, max(horizon) AS horizon
-        FROM row_batches
-        WHERE id = ANY (batches) AND built_at IS NOT NULL
-        GROUP BY record_id
-    ) AS reached
-    WHERE ledger.id = reached.record_id AND reached.horizon < checked_since AND NOT failed;
-    INSERT INTO row_balances AS last (
-        destination_id, due_at, query_digest, ended_at, sentence, has_failed, why_incomplete, figures
-    )
-    VALUES (
-        destination, clock_timestamp() + interval '1 day', queries_digest, clock_timestamp(), summary, failed,
-        incomplete_reason, new_figures
-    )
-    ON CONFLICT (destination_id) DO UPDATE
-    SET due_at = CASE WHEN failed THEN last.due_at ELSE excluded.due_at END, ended_at = excluded.ended_at,
-        sentence = summary, has_failed = failed, why_incomplete = incomplete_reason, figures = new_figures;
-END $$;
-COMMENT ON FUNCTION record_balance IS
-    'Stores the result of a destination''s balance and, unless it failed, makes the next one due in a day. '
-    'queries_digest identifies the queries, and `batches` are those of the balance. `summary` is the text for people, '
-    'incomplete_reason says why not all queries ran to their end, and new_figures has the counts and sums of each '
-    'query.';
-GRANT EXECUTE ON FUNCTION record_balance TO waybill_worker;

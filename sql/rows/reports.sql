@@ -410,18 +410,6 @@ BEGIN
     FROM keyed JOIN row_records ON destination_id = keyed.id AND retired_at IS NULL
     WHERE enabled AND send = 'changes'
     UNION ALL
-    -- As in `RowRules::balance_could_reach_further`, a balance can reach back ten years, or half of keep_rows.
-    SELECT DISTINCT 'no_balance', keyed.id, CASE WHEN reach IS NULL THEN 'ledger' ELSE 'reach' END, NULL
-    FROM keyed
-    JOIN row_records AS ledger ON destination_id = keyed.id AND retired_at IS NULL AND send <> 'all',
-         CAST(rules #>> '{rows,balance_seconds}' AS bigint) AS reach
-    WHERE enabled
-      AND coalesce(reach < least(3650 * 86400, (rules #>> '{rows,keep_seconds}')::bigint / 2), true)
-      AND coalesce(
-          last_lower_bound(ledger.id, NULL) = 'watermark',
-          reach IS NULL AND EXISTS (SELECT FROM row_batches WHERE record_id = ledger.id AND lower_bound = 'watermark')
-      )
-    UNION ALL
     SELECT DISTINCT 'source_in_doubt', keyed.id, 'ledger',
            format(
                'Rows of the query %s have changed since they were sent. If a new row can get the key of an old one, '
@@ -455,9 +443,8 @@ END $$;
 COMMENT ON FUNCTION doctor_notes_on_rows IS
     'Returns the notes about rows and sources that `waybill doctor` shows. Those that need a person are in '
     'open_concerns instead. The kinds are rows_to_follow (owed rows wait for the next file), deletions_unsent (send = '
-    '"changes" does not report deleted rows), no_balance (a watermark has no daily balance, or one that could reach '
-    'further back), query_unchecked (a query has an error that is not certain) and source_in_doubt (a build has left a '
-    'note about its source, or a reused key would go unnoticed).';
+    '"changes" does not report deleted rows), query_unchecked (a query has an error that is not certain) and '
+    'source_in_doubt (a build has left a note about its source, or a reused key would go unnoticed).';
 GRANT EXECUTE ON FUNCTION doctor_notes_on_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 

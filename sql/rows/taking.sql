@@ -104,15 +104,21 @@ BEGIN
         scope := sha256(ledger.secret || convert_to(query_runs #>> ARRAY[ledger.query, 'scope'], 'UTF8'));
         INSERT INTO row_batches (
             record_id, kind, job_id, attempt_id, decided_by, reason, send, repeats, expires_at, scope_digest, since,
-            covers_until, counts_debts, period_end, max_rows, reads_since, lower_bound
+            covers_until, counts_debts, period_end, max_rows, reads_since, lower_bound, period
         )
         SELECT ledger.id, CASE WHEN of_job IS NULL THEN 'skip' ELSE 'file' END, of_job, attempt, person, why,
                ledger.send, array_agg(one.id), clock_timestamp() + time_limit, scope,
                -- since: early enough to find the owed rows, and the rows that must be repeated.
-               least(
-                   min(one.since), delivered_until(ledger.id, scope),
-                   (query_runs #>> ARRAY[ledger.query, 'since'])::timestamptz
-               ),
+               CASE
+                   WHEN query_runs #>> ARRAY[ledger.query, 'lower_bound'] IS DISTINCT FROM 'period' THEN least(
+                       min(one.since), delivered_until(ledger.id, scope),
+                       (query_runs #>> ARRAY[ledger.query, 'since'])::timestamptz
+                   )
+                   WHEN of_job IS NULL THEN 'epoch'
+                   ELSE coalesce(
+                       least(min(nullif(one.since, 'epoch')), start_of_owed_periods(ledger.id, scope)), 'epoch'
+                   )
+               END,
                -- covers_until: the watermark may move only if the query returns everything up to that time, or rows
                -- would be missed. `count(*) = 0` means that the batch repeats no earlier file.
                CASE
@@ -131,7 +137,8 @@ BEGIN
                CASE
                    WHEN of_job IS NOT NULL AND ledger.send <> 'all' THEN clock_timestamp() - keep_rows(ledger.id) / 4
                END,
-               CASE WHEN of_job IS NOT NULL THEN query_runs #>> ARRAY[ledger.query, 'lower_bound'] END
+               CASE WHEN of_job IS NOT NULL THEN query_runs #>> ARRAY[ledger.query, 'lower_bound'] END,
+               CASE WHEN of_job IS NOT NULL THEN nullif(query_runs #> ARRAY[ledger.query, 'period'], 'null') END
         FROM unnest(earlier) AS one
         RETURNING * INTO batch;
         begun := begun || jsonb_build_object(
@@ -173,7 +180,7 @@ COMMENT ON FUNCTION begin_rows IS
     'Makes the rows of files that did not arrive owed again, and begins a batch for each query in query_runs. That '
     'maps a query''s name to how it will be run: `scope` (its parameters apart from the period), `covers` (true if it '
     'returns everything that has become due since :delivered_until, so that it can advance the watermark), '
-    '`period_end`, `lower_bound` (as in row_batches), and `since` (a :delivered_until that the job itself sets). A '
+    '`period_end`, `lower_bound` and `period` (as in row_batches), and `since` (the job''s own :delivered_until). A '
     'build passes of_job and its attempt. A skip passes `person`, the reason `why`, and the time_limit within which it '
     'must finish. caller_rules are the row rules of the caller''s bundle. The result is Begun, with the batch of each '
     'query, or one of these codes. Again: call it again. OtherRules: the active version has other row rules. NotOwner: '

@@ -57,7 +57,8 @@ EXEMPT = {
     "It looks up the keys of one chunk, which the benchmark `keys` times.": "rows_to_offer",
     "It reads the last entry of an index.": "rows_changed_at",
     "It lists the rows of a wholly refused file once.": "record_differences",
-    "They are about jobs and batches, and not their rows.": """abandon_skip claim_balance guard_partly_accepted
+    "They are about jobs and batches, and not their rows.": """abandon_skip claim_balance record_full_balance
+        delivered_periods mark_unbalanced start_of_owed_periods guard_partly_accepted
         note_dropped_rows note_earlier_files note_latest_creation has_new_ledger rewind_watermark
         note_first_rows confirm_new_ledger confirm_ledgers_by_job was_started_by_schedule
         is_numbered_differently admit_build""",

@@ -31,7 +31,7 @@ pub use destination::open_query::OpenQuery;
 pub use destination::source_watch::{SeenSources, SourceWatch};
 pub use error::PluginError;
 pub use keyed::{
-    Amounts, BadRow, FilteredQuery, QueryProgress, QueryStage, RowFilter, RowOffer, RowTaker, column_error,
+    Amounts, BadRow, FilteredQuery, QueryProgress, QueryStage, RowFilter, RowOffer, RowTaker, column_error, with_period,
 };
 pub use outgoing_file::OutgoingFile;
 pub use preview::{PreviewedFiles, build_preview};

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
+use waybill_plugin::Destination;
+use waybill_rules::covered_periods::Bound;
 use waybill_rules::rows::DELIVERED_UNTIL;
 use waybill_rules::schedule::PERIOD;
 use waybill_rules::zone::Zone;
@@ -34,6 +36,7 @@ pub(crate) fn asked(parameters: &[String], scope: &Value) -> AskedQuery {
             (false, true) => LowerBound::Period,
             (false, false) => LowerBound::None,
         },
+        period: text(start).filter(|_| uses(start) && !uses(DELIVERED_UNTIL)).map(|first| (first, text(end))),
         period_end,
         since: time(DELIVERED_UNTIL),
     }
@@ -48,4 +51,16 @@ pub(crate) fn passed_watermark(
 ) -> Option<String> {
     (since < watermark && parameters.iter().any(|name| name == DELIVERED_UNTIL))
         .then(|| Zone::default().rfc_3339(watermark))
+}
+
+/// The `:period_start` with which a query also returns the owed rows since `owed_since`, if that is before its own period.
+/// As in the ledger, 1970 means that no row needs an earlier start.
+pub(crate) fn earlier_period_start(
+    destination: &Destination,
+    asked: &AskedQuery,
+    owed_since: OffsetDateTime,
+) -> Option<String> {
+    let start = Bound::parse(&asked.period.as_ref()?.0)?;
+    (OffsetDateTime::UNIX_EPOCH < owed_since && owed_since < start.at)
+        .then(|| destination.rules.time_zone.clone().unwrap_or_default().rfc_3339(owed_since))
 }

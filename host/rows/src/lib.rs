@@ -5,7 +5,9 @@
 
 mod asked;
 mod balance;
+mod comparison;
 mod notes;
+mod periods;
 mod previewed;
 mod repeats;
 mod skip;

@@ -15,7 +15,7 @@ use waybill_store::rows::{decisions, preview};
 use waybill_store::{Pool, StoreError};
 use waybill_telemetry::log::error_chain;
 
-use crate::asked::{asked, passed_watermark};
+use crate::asked::{asked, earlier_period_start, passed_watermark};
 
 #[derive(Default)]
 pub struct PreviewedRows {
@@ -39,7 +39,8 @@ impl PreviewedRows {
                 taker: Arc::new(EveryRow),
             };
             if let Some(pool) = pool {
-                let record = preview::record(pool, destination.id, name, rule, &asked(parameters, scope).scope).await?;
+                let asked = asked(parameters, scope);
+                let record = preview::record(pool, destination.id, name, rule, &asked.scope).await?;
                 rows.has_other_rules |= !record.as_ref().is_some_and(|record| record.is_in_force);
                 if let Some(record) = record {
                     rows.waits = record.waits.map(|why| why.0);
@@ -47,7 +48,14 @@ impl PreviewedRows {
                     query.delivered_until = Zone::default().rfc_3339(record.delivered_until);
                     if rule.withholds() {
                         let watermark = passed_watermark(parameters, record.delivered_until, record.watermark);
-                        query.taker = Arc::new(DueRows { pool: pool.clone(), record: record.id, watermark });
+                        let earlier_period_start =
+                            record.owed_periods_start.and_then(|at| earlier_period_start(destination, &asked, at));
+                        query.taker = Arc::new(DueRows {
+                            pool: pool.clone(),
+                            record: record.id,
+                            watermark,
+                            earlier_period_start,
+                        });
                     }
                 }
             }
@@ -71,7 +79,7 @@ impl PreviewedRows {
 }
 
 /// Lets every row through, for a query that has no ledger or sends all rows.
-struct EveryRow;
+pub(crate) struct EveryRow;
 
 impl RowTaker for EveryRow {
     fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>> {
@@ -84,6 +92,7 @@ struct DueRows {
     pool: Pool,
     record: i32,
     watermark: Option<String>,
+    earlier_period_start: Option<String>,
 }
 
 impl DueRows {
@@ -110,6 +119,10 @@ impl RowTaker for DueRows {
         self.watermark.as_deref()
     }
 
+    fn earlier_period_start(&self) -> Option<&str> {
+        self.earlier_period_start.as_deref()
+    }
+
     fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>> {
         Box::pin(async { self.among(offer).await.map_err(|error| error_chain(&error)) })
     }
@@ -124,6 +137,10 @@ struct FirstRows {
 impl RowTaker for FirstRows {
     fn watermark(&self) -> Option<&str> {
         self.taker.watermark()
+    }
+
+    fn earlier_period_start(&self) -> Option<&str> {
+        self.taker.earlier_period_start()
     }
 
     fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>> {

@@ -22,7 +22,7 @@ use waybill_store::rows::{self, Beginning, BegunQuery, NewBatches, Opening, Take
 use waybill_store::{Pool, StoreError};
 use waybill_telemetry::log::error_chain;
 
-use crate::asked::{asked, passed_watermark};
+use crate::asked::{asked, earlier_period_start, passed_watermark};
 
 /// One statement records about this many labels.
 const CHUNK_LABELS: usize = 16_384;
@@ -114,6 +114,8 @@ impl TakenRows {
                     watermark: begun
                         .watermark
                         .and_then(|at| passed_watermark(used.get(name)?, begun.delivered_until, at)),
+                    earlier_period_start: (new.asked.get(name))
+                        .and_then(|asked| earlier_period_start(destination, asked, begun.delivered_until)),
                     refusal: Arc::clone(&refusal),
                     old_rows: if is_set { OldRows::OfSet } else { OldRows::Independent },
                     come_back: Arc::clone(&come_back),
@@ -301,6 +303,7 @@ struct StoredBatch {
     notes_rereads: bool,
     only_counts: bool,
     watermark: Option<String>,
+    earlier_period_start: Option<String>,
     refusal: Arc<OnceLock<Opening>>,
     old_rows: OldRows,
     come_back: Arc<Mutex<Vec<Uuid>>>,
@@ -384,6 +387,10 @@ impl RowTaker for StoredBatch {
 
     fn watermark(&self) -> Option<&str> {
         self.watermark.as_deref()
+    }
+
+    fn earlier_period_start(&self) -> Option<&str> {
+        self.earlier_period_start.as_deref()
     }
 
     fn known_bad_rows(&self) -> u64 {

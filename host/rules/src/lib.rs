@@ -9,6 +9,7 @@ pub mod attention;
 pub mod calendar;
 pub mod calendar_file;
 pub mod counting;
+pub mod covered_periods;
 pub mod dated_folders;
 pub mod environment;
 pub mod expected;

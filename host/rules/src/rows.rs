@@ -1,6 +1,7 @@
 //! The rules for sending each row once: which queries have a `row_key`, and what the ledger means for a job.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,11 +11,10 @@ use serde::{Deserialize, Serialize};
 pub const DELIVERED_UNTIL: &str = "delivered_until";
 /// Its value before the first delivery.
 pub const NOTHING_DELIVERED: &str = "1970-01-01T00:00:00Z";
-/// The longest lookback of a balance.
-pub const LONGEST_BALANCE_DAYS: u64 = 3650;
-/// The advice for a query with a watermark, whose balance is missing or could reach further back.
-pub const RAISE_THE_BALANCE: &str = "The query's watermark hides a row that is released or entered after its lookback, \
-    and only a balance that reaches back to that row reports it. Set `balance = \"3650d\"` under [destination.rules].";
+/// The lookback of a full balance. It stops earlier, where the ledger is no longer complete.
+pub const FULL_BALANCE: Duration = Duration::from_hours(36_500 * 24);
+/// The lookback of the daily balance if the bundle sets none, and a full one cannot finish.
+const SHORT_BALANCE: Duration = Duration::from_hours(90 * 24);
 /// A query's `find_by` has at most this many columns, because each adds an entry for every row.
 pub const MOST_SEARCH_COLUMNS: usize = 4;
 
@@ -81,7 +81,8 @@ pub struct RowRules {
     pub queries: BTreeMap<String, KeyedQuery>,
     /// A purge removes the ledger's entries for rows that were sent longer ago than this. Without it, they are kept.
     pub keep_seconds: Option<u64>,
-    /// The lookback of the daily balance, which compares the ledger with the source.
+    /// The lookback of the daily balance, which compares the ledger with the source. With 0, there is no daily balance.
+    /// Without a value, the SQL function `is_balanced_daily` decides.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub balance_seconds: Option<u64>,
 }
@@ -96,10 +97,20 @@ impl RowRules {
         self.queries.values().any(KeyedQuery::withholds)
     }
 
-    /// True if there is no daily balance, or if it ends before both the longest lookback and the purged rows.
-    pub fn balance_could_reach_further(&self) -> bool {
-        let furthest = self.keep_seconds.map_or(u64::MAX, |kept| kept / 2).min(LONGEST_BALANCE_DAYS * 86_400);
-        self.balance_seconds.is_none_or(|reach| reach < furthest)
+    /// The lookback that the bundle sets for its balances.
+    pub fn balance_lookback(&self) -> Option<Duration> {
+        self.balance_seconds.filter(|seconds| *seconds > 0).map(Duration::from_secs)
+    }
+
+    /// The lookback of the daily balances between two full ones.
+    pub fn short_balance(&self) -> Duration {
+        self.balance_lookback().unwrap_or(SHORT_BALANCE)
+    }
+
+    /// A balance with this lookback covers the parameters that jobs have used within the returned time. A full one leaves
+    /// out those that are no longer used, because no job would send their rows.
+    pub fn scopes_of_balance(&self, lookback: Duration) -> Duration {
+        if lookback >= FULL_BALANCE { self.short_balance().max(SHORT_BALANCE) } else { lookback }
     }
 
     /// True if the periods of schedules do not decide which rows are sent, so that they can overlap without harm.

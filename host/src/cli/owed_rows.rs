@@ -16,7 +16,7 @@ use super::verbs;
 pub(super) struct Balance {
     /// The destination's name or id.
     destination: String,
-    /// How far back to check, such as 400d [default: the destination's `balance` rule, or 90d].
+    /// How far back to check, such as 400d [default: the destination's `balance` rule, or all the way].
     #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "decision")]
     back: Option<Duration>,
     /// Add the missed rows that the last balance found to the next file. No regular run would select these rows.

@@ -159,6 +159,7 @@ async fn many_rows_of_a_failed_file_are_taken_again_quickly_despite_stale_planne
         let asked = [(
             "rows".to_owned(),
             AskedQuery {
+                period: None,
                 scope: String::new(),
                 covers: true,
                 lower_bound: rows::LowerBound::Watermark,

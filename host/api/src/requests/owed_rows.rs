@@ -28,7 +28,7 @@ const MOST_LISTED: u16 = 10_000;
 pub struct BalanceRows {
     /// The destination's name or id.
     pub destination: String,
-    /// How far it looks back. By default as far as the rule `balance` says, or 90 days.
+    /// How far it looks back. By default as far as the rule `balance` says, or else as far as the ledger is complete.
     pub back_seconds: Option<u32>,
 }
 

@@ -35,9 +35,9 @@ pub(super) fn read(
     }
     if let Some(text) = &written.rules.balance {
         let wrong = "`balance` is the lookback of the daily balance, and must be a duration of up to ten years, such \
-            as \"90d\"";
-        rows.balance_seconds =
-            Some(KeepingRules::seconds_of(text).map_err(|_| at.fault(&["rules", "balance"], wrong))?);
+            as \"90d\", or \"off\"";
+        let seconds = if text == "off" { Ok(0) } else { KeepingRules::seconds_of(text) };
+        rows.balance_seconds = Some(seconds.map_err(|_| at.fault(&["rules", "balance"], wrong))?);
     }
     if rows.queries.is_empty() {
         return Ok(rows);

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use waybill_rules::attention::AttentionKind;
-use waybill_rules::rows::RAISE_THE_BALANCE;
 use waybill_store::rows::owed::RowNote;
 
 use super::diagnosis::{Diagnosis, check_at};
@@ -16,10 +15,6 @@ pub(crate) const MOVE_THE_FAILURES: &str = "After each of these states, the rows
 fn finding(RowNote { check, destination_name, detail, .. }: &RowNote) -> String {
     match check {
         AttentionKind::RowsToFollow => format!("{destination_name}: owed rows{}", crate::titles::of_query(detail)),
-        AttentionKind::NoBalance if detail == "reach" => {
-            format!("{destination_name}: its balance could reach further back")
-        }
-        AttentionKind::NoBalance => format!("{destination_name}: its rows are not balanced"),
         _ => format!("{destination_name}: {detail}"),
     }
 }
@@ -41,7 +36,6 @@ pub(super) fn notes(found: &[RowNote]) -> Vec<Diagnosis> {
             "The partner is not notified when a row is deleted or drops out of these queries. If they need to \
              know, keep returning the row with a column that marks it as deleted. Otherwise snooze this note.",
         ),
-        (AttentionKind::NoBalance, RAISE_THE_BALANCE),
         (AttentionKind::SeveralFinishedValues, MOVE_THE_FAILURES),
     ]);
     // A note gets a check even if its kind is not expected here.

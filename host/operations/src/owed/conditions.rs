@@ -80,6 +80,7 @@ fn facts(stored: &StoredFacts, own_schedules: &[ScheduleState]) -> DestinationFa
         is_enabled: stored.is_enabled,
         is_retired: stored.is_retired,
         rows_changed_at: stored.balance.as_ref().and_then(|last| Some(last.rows_changed_at?.0)),
+        why_not_fully_balanced: stored.balance.as_ref().and_then(|last| last.why_not_full.clone()),
         lost_jobs: stored.lost_jobs.clone(),
         unanswered: stored.unanswered.clone(),
         unclear_answers: stored.unclear_answers.clone(),
@@ -112,6 +113,7 @@ fn subject_id(stored: &StoredFacts, violation: &Violation) -> String {
         // `active_snoozes` ends this snooze when a balance finds a further change.
         Violation::RowsChanged(_) => "changed_rows".to_owned(),
         Violation::BalanceOverdue => "overdue".to_owned(),
+        Violation::FullBalanceFails(_) => "old_rows".to_owned(),
         Violation::JobsLost(newest_first)
         | Violation::Unanswered(newest_first)
         | Violation::UnclearAnswers(newest_first) => {
@@ -141,6 +143,14 @@ fn in_words(stored: &StoredFacts, violation: Violation) -> Concern {
             (AttentionKind::RowsBacklog, "skipped exports".to_owned(), Some(why.to_owned()))
         }
         Violation::BalanceIncomplete { why } => (AttentionKind::BalanceFailed, "the balance".to_owned(), Some(why)),
+        Violation::FullBalanceFails(why) => {
+            let why = format!(
+                "The daily balance checks only recent rows, and the full one cannot finish. {why} Make the query \
+                 faster, and run `waybill partner balance {} --back 100y`.",
+                stored.name
+            );
+            (AttentionKind::BalanceFailed, "old rows".to_owned(), Some(why))
+        }
         Violation::RowsChanged(since) => {
             let why = format!(
                 "The balance of {} found sent rows whose amounts have changed, or whose keys were reused for new rows.",

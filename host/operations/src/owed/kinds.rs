@@ -241,7 +241,7 @@ fn of_concern(kind: &AttentionKind) -> Option<Texts> {
             headline: "A balance check needs attention",
             meaning: "Missed rows may go unnoticed until a balance check succeeds.",
             advice: "Run `waybill partner balance DESTINATION`, which gives the cause or lists the changed rows. To accept \
-                     those changes, or a query that cannot be balanced, run `waybill doctor snooze balance_failed \
+                     those changes, or a balance that cannot finish, run `waybill doctor snooze balance_failed \
                      --matching TEXT --for 100y --reason WORDS`. Further changes are still reported.",
         },
         AttentionKind::StandingOrderHeld => Texts {

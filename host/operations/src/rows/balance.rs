@@ -10,7 +10,7 @@ use uuid::Uuid;
 use waybill_plugin::{Destination, Registry};
 use waybill_rows::{Balance, BalancedQuery};
 use waybill_rules::ids::{DestinationId, TenantId};
-use waybill_rules::rows::SendRule;
+use waybill_rules::rows::{FULL_BALANCE, SendRule};
 use waybill_spool::Spool;
 use waybill_store::Pool;
 use waybill_store::rows::owed::{self, BalanceFigures, BalanceShare, RowStanding, WhyOwed};
@@ -23,7 +23,8 @@ use crate::row_words::{self, money};
 use crate::titles::DEFAULT_QUERY;
 use crate::words::{bounded, counted, grouped};
 
-const DEFAULT_REACH: Duration = Duration::from_hours(90 * 24);
+/// The text of a balance lists at most this many sets of parameters.
+const MOST_LISTED_SCOPES: usize = 100;
 const DAILY_WITHIN: Duration = Duration::from_mins(30);
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -41,7 +42,9 @@ pub struct BalancedRows {
 
 impl BalancedRows {
     fn counts_in_words(&self) -> String {
-        self.queries.iter().map(query_in_words).collect::<Vec<_>>().join("\n")
+        let more = self.queries.len().saturating_sub(MOST_LISTED_SCOPES) as u64;
+        let more = (more > 0).then(|| format!("The list leaves out {} of parameters.", counted(more, "set")));
+        self.queries.iter().take(MOST_LISTED_SCOPES).map(query_in_words).chain(more).collect::<Vec<_>>().join("\n")
     }
 
     fn advice_on_changes(&self) -> String {
@@ -164,15 +167,15 @@ fn figures(balanced: &BalancedQuery) -> BalanceFigures {
     );
     BalanceFigures {
         subject: subject.join(", "),
-        horizon: balanced.horizon,
+        horizon: balanced.horizon.filter(|horizon| horizon.0.unix_timestamp() > 0),
         shares,
         changed_rows: changed,
         notes: sentences,
     }
 }
 
-/// Runs a balance. `reach` is its lookback, which defaults to the one in the destination's rules. `within` is its time
-/// limit.
+/// Runs a balance. `reach` is its lookback, which defaults to the one in the destination's rules, or else to a full
+/// balance. `within` is its time limit.
 pub async fn balance(
     pool: &Pool,
     destination: &Destination,
@@ -180,6 +183,24 @@ pub async fn balance(
     within: Duration,
 ) -> Result<BalancedRows, OperationError> {
     let (id, version) = (destination.id, destination.version());
+    let reach = reach.or_else(|| version.rows.balance_lookback()).unwrap_or(FULL_BALANCE);
+    match compare(pool, destination, reach, within).await? {
+        Ok(queries) => record(pool, destination, reach, queries).await,
+        Err(text) => {
+            stored::record(pool, id, &version.query_digest, &text, None, &[], Some(&text)).await?;
+            Err(OperationError::try_again("NotChecked", Message::new(text)))
+        }
+    }
+}
+
+/// The inner error says why the source could not be compared with the ledger.
+async fn compare(
+    pool: &Pool,
+    destination: &Destination,
+    reach: Duration,
+    within: Duration,
+) -> Result<Result<Vec<BalancedQuery>, String>, OperationError> {
+    let id = destination.id;
     let mut in_force = active_ledgers_of(pool, TenantId(destination.tenant), DestinationId(id), None).await?;
     in_force.retain(|record| record.send != SendRule::All);
     if in_force.is_empty() {
@@ -188,30 +209,34 @@ pub async fn balance(
             Message::new("Under `send = \"all\"` no row is owed, so there is nothing to balance."),
         ));
     }
-    let reach = reach.or(version.rows.balance_seconds.map(Duration::from_secs)).unwrap_or(DEFAULT_REACH);
     let read = async {
         let spool = Spool::open(&std::env::temp_dir()).map_err(|error| error.to_string())?;
         let balance = Balance { pool, spool: &spool, destination, reach };
         Box::pin(balance.run(&in_force)).await.map_err(|error| error.to_string())
     };
     let late = |_| Err(format!("they were not read within {}", humantime::format_duration(within)));
-    let queries = match tokio::time::timeout(within, read).await.unwrap_or_else(late) {
-        Ok(queries) => queries,
-        Err(why) => {
-            if let Some(wait) = records::wait_of(pool, id).await? {
-                return Err(unanswered(pool, id, wait).await?);
-            }
-            let text = format!("The rows were not checked, because {why}.");
-            stored::record(pool, id, &version.query_digest, &text, None, &[], Some(&text)).await?;
-            return Err(OperationError::try_again("NotChecked", Message::new(text)));
-        }
-    };
+    let queries = tokio::time::timeout(within, read).await.unwrap_or_else(late);
+    if queries.is_err()
+        && let Some(wait) = records::wait_of(pool, id).await?
+    {
+        return Err(unanswered(pool, id, wait).await?);
+    }
+    Ok(queries.map_err(|why| format!("The rows were not checked, because {why}.")))
+}
+
+async fn record(
+    pool: &Pool,
+    destination: &Destination,
+    reach: Duration,
+    queries: Vec<BalancedQuery>,
+) -> Result<BalancedRows, OperationError> {
+    let (id, version) = (destination.id, destination.version());
     let owed = owed::summary(pool, id).await?.owed;
     let batches: Vec<_> = queries.iter().filter_map(|one| one.batch).collect();
     let not_run = queries.iter().find_map(|one| {
         Some(format!("The query \"{}\" was not fully checked. {}", one.query, one.why_incomplete.as_ref()?))
     });
-    let found: Vec<_> = queries.iter().map(figures).collect();
+    let found: Vec<_> = queries.iter().take(MOST_LISTED_SCOPES).map(figures).collect();
     let balanced = BalancedRows {
         destination: id,
         queries,
@@ -229,10 +254,13 @@ pub async fn balance(
         not_run.as_deref(),
     )
     .await?;
+    if reach >= FULL_BALANCE {
+        stored::record_full(pool, id, None).await?;
+    }
     Ok(balanced)
 }
 
-/// A worker's duty: it balances the destinations whose rules ask for that, one at a time.
+/// A worker's duty: it runs the daily balances, one at a time.
 pub struct Balancer {
     pub pool: Pool,
     pub registry: Registry,
@@ -243,18 +271,32 @@ impl Balancer {
     pub async fn run_once(&self) -> Result<(), OperationError> {
         let (mut ids, mut digests) = (Vec::new(), Vec::new());
         for one in self.registry.bundles().iter().flat_map(|bundle| &bundle.destinations) {
-            if one.version().rows.balance_seconds.is_some() && one.version().rows.withholds() {
+            if one.version().rows.withholds() {
                 ids.push(one.id);
                 digests.push(one.version().query_digest.clone());
             }
         }
         if !ids.is_empty()
-            && let Some(served) = stored::claim(&self.pool, &ids, &digests).await?.and_then(|id| self.registry.find(id))
+            && let Some(due) = stored::claim(&self.pool, &ids, &digests).await?
+            && let Some(served) = self.registry.find(due.destination)
         {
-            self.stop
-                .run_until_cancelled(balance(&self.pool, &served.destination, None, DAILY_WITHIN))
-                .await
-                .transpose()?;
+            self.stop.run_until_cancelled(self.daily(&served.destination, due.is_full)).await.transpose()?;
+        }
+        Ok(())
+    }
+
+    /// If a full balance cannot finish, a shorter one still checks the recent rows.
+    async fn daily(&self, destination: &Destination, is_full: bool) -> Result<(), OperationError> {
+        let mut failure = None;
+        if is_full {
+            match compare(&self.pool, destination, FULL_BALANCE, DAILY_WITHIN).await? {
+                Ok(queries) => return record(&self.pool, destination, FULL_BALANCE, queries).await.map(drop),
+                Err(why) => failure = Some(why),
+            }
+        }
+        balance(&self.pool, destination, Some(destination.version().rows.short_balance()), DAILY_WITHIN).await?;
+        if let Some(why) = failure {
+            stored::record_full(&self.pool, destination.id, Some(&why)).await?;
         }
         Ok(())
     }

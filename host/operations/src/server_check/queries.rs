@@ -5,7 +5,7 @@
 
 use waybill_bundle::DestinationVersion;
 use waybill_remote::{Finding, FindingStatus};
-use waybill_rules::rows::{DELIVERED_UNTIL, KeyedQuery, RAISE_THE_BALANCE, RowRules};
+use waybill_rules::rows::{KeyedQuery, RowRules};
 use waybill_source::{Described, Origin, SourceError, repeated_name};
 
 /// One finding per query, and one for each thing about it that may lose rows.
@@ -17,12 +17,6 @@ pub fn findings(examined: Vec<(Described, Option<Origin>)>, version: &Destinatio
         let repeated = described.columns.as_deref().ok().and_then(repeated_name).map(|name| {
             format!("It returns several columns named {name:?}, so a builder that picks one by name fails if their values differ. Rename the others with AS.")
         });
-        let has_watermark = version
-            .query_parameters
-            .get(&described.query)
-            .is_some_and(|all| all.iter().any(|one| one == DELIVERED_UNTIL));
-        let short =
-            (withholds && has_watermark && rows.balance_could_reach_further()).then(|| RAISE_THE_BALANCE.to_owned());
         all.push(wrong_key(&described, rows).unwrap_or_else(|| finding(described)));
         let Some(origin) = origin else { continue };
         let limit = origin.limit.filter(|_| withholds).map(|limit| {
@@ -31,7 +25,7 @@ pub fn findings(examined: Vec<(Described, Option<Origin>)>, version: &Destinatio
                  `max_rows` instead."
             )
         });
-        let warnings = [waybill_rows::lag_in_words(&origin), origin.row_security, limit, repeated, short];
+        let warnings = [waybill_rows::lag_in_words(&origin), origin.row_security, limit, repeated];
         for warning in warnings.into_iter().flatten().chain(origin.doubts) {
             all.push(Finding {
                 about: about.clone(),

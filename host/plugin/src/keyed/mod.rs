@@ -10,6 +10,7 @@ mod offer;
 mod piece_ends;
 mod progress;
 mod stream;
+mod widening;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -17,12 +18,14 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use waybill_rules::rows::DELIVERED_UNTIL;
+use waybill_rules::schedule::PERIOD;
 use waybill_source::{Rows, SourceError};
 use waybill_spool::Spool;
 
 pub use self::offer::{Amounts, BadRow, FilteredQuery, RowOffer, RowTaker, column_error};
 pub use self::progress::{QueryProgress, QueryStage};
 use self::stream::Filtering;
+pub use self::widening::with_period;
 use crate::destination::Destination;
 use crate::destination::open_query::OpenQuery;
 use crate::destination::spooled_query::SpooledQuery;
@@ -85,6 +88,19 @@ impl RowFilter {
         self.queries.get(query).is_some_and(|filtering| filtering.query.rule.withholds())
     }
 
+    /// True if a query returns the same rows for the period from the first of the `cuts` to the last as for the parts
+    /// between them. `snapshot` is a destination without this filter, whose queries share one snapshot.
+    pub async fn can_widen(
+        &self,
+        snapshot: &Destination,
+        query: &str,
+        parameters: &[(String, String)],
+        cuts: &[&str],
+    ) -> Result<bool, SourceError> {
+        let Some(filtering) = self.queries.get(query) else { return Ok(false) };
+        filtering.can_widen(snapshot.source.as_ref(), parameters, cuts).await
+    }
+
     /// How far the build has read a query.
     pub fn progress(&self, query: &str) -> QueryProgress {
         self.queries.get(query).map_or_default(|filtering| filtering.progress().clone())
@@ -114,6 +130,15 @@ impl OpenQuery for FilteredSource {
                 let parameters =
                     [parameters.clone(), vec![(DELIVERED_UNTIL.to_owned(), watermark.to_owned())]].concat();
                 usual = Some(filtering.keys_of(self.source.open(name, &parameters).await?).await?);
+            }
+            let [start, end] = PERIOD.map(|bound| Some(parameters.iter().find(|(name, _)| name == bound)?.1.clone()));
+            if let Some((earlier, start)) = filtering.query.taker.earlier_period_start().zip(start.as_deref()) {
+                let end = end.as_deref().unwrap_or(start);
+                // Otherwise the period's own rows would be wrong. The owed rows are then reported as missing.
+                if filtering.can_widen(self.source.as_ref(), &parameters, &[earlier, start, end]).await? {
+                    usual = Some(filtering.keys_of(self.source.open(name, &parameters).await?).await?);
+                    parameters = with_period(&parameters, [earlier, end]);
+                }
             }
             // If a parameter is given twice, the first value is used. So a value from the job or the builder takes
             // precedence.

@@ -25,6 +25,12 @@ pub trait RowTaker: Send + Sync {
         None
     }
 
+    /// An earlier value for `:period_start`, if missed rows of earlier periods are due. Each offer then lists in
+    /// [`RowOffer::old`] the rows that only the wider period returns.
+    fn earlier_period_start(&self) -> Option<&str> {
+        None
+    }
+
     /// How many owed rows an earlier build has failed on.
     fn known_bad_rows(&self) -> u64 {
         0
@@ -62,7 +68,7 @@ pub struct RowOffer {
     pub keys: Vec<Uuid>,
     /// The digest of each row's values.
     pub digests: Vec<i64>,
-    /// The keys and digests of the rows that the query would not return if it started at the usual watermark.
+    /// The keys and digests of the rows that the query would not return if it started at the usual watermark or period.
     pub old: (Vec<Uuid>, Vec<i64>),
     /// A number for each row, which the rows of one piece share. It is empty unless a column divides them into pieces.
     pub pieces: Vec<i32>,

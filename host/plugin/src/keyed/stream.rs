@@ -29,7 +29,7 @@ const MOST_ROWS: u32 = 2_000_000_000;
 
 /// One query during one build.
 pub(super) struct Filtering {
-    name: String,
+    pub name: String,
     pub query: FilteredQuery,
     pub layout: OnceLock<Layout>,
     progress: Mutex<QueryProgress>,
@@ -46,16 +46,25 @@ impl Filtering {
     }
 
     /// The first eight bytes of each row's key digest, sorted.
-    pub async fn keys_of(&self, mut rows: Box<dyn Rows>) -> Result<Vec<u64>, SourceError> {
-        let (mut digester, mut all) = (self.digester(rows.as_ref())?, Vec::new());
+    pub async fn keys_of(&self, rows: Box<dyn Rows>) -> Result<Vec<u64>, SourceError> {
+        let mut all = Vec::new();
+        self.digests_of(rows, |key, _| all.push(key)).await?;
+        all.sort_unstable();
+        Ok(all)
+    }
+
+    /// Reads all rows, and passes on the first eight bytes of each one's key digest, and the digest of its values.
+    pub async fn digests_of(&self, mut rows: Box<dyn Rows>, mut each: impl FnMut(u64, i64)) -> Result<(), SourceError> {
+        let mut digester = self.digester(rows.as_ref())?;
         loop {
-            let (batch, mut keys) = (rows.next_batch().await?, Vec::new());
+            let (batch, mut keys, mut digests) = (rows.next_batch().await?, Vec::new(), Vec::new());
             if batch.cells.is_empty() {
-                all.sort_unstable();
-                return Ok(all);
+                return Ok(());
             }
-            digester.add(&batch, &mut keys, &mut Vec::new()).map_err(|fault| self.refuse(fault))?;
-            all.extend(keys.iter().map(|key| key.as_u64_pair().0));
+            digester.add(&batch, &mut keys, &mut digests).map_err(|fault| self.refuse(fault))?;
+            for (key, digest) in keys.iter().zip(digests) {
+                each(key.as_u64_pair().0, digest);
+            }
         }
     }
 
@@ -64,8 +73,8 @@ impl Filtering {
             .map_err(|fault: KeyFault| self.refuse(fault))
     }
 
-    /// Starts to filter the rows. If they were read from before the usual watermark, `usual` has the keys that
-    /// [`Self::keys_of`] found with the usual watermark.
+    /// Starts to filter the rows. If they were read from before the usual lower bound, `usual` has the keys that
+    /// [`Self::keys_of`] found with the usual one.
     pub async fn start(
         self: &Arc<Self>,
         rows: Box<dyn Rows>,

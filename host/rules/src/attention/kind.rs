@@ -111,7 +111,6 @@ kinds! {
     SourceInDoubt = "source_in_doubt",
     QueryUnchecked = "query_unchecked",
     DeletionsUnsent = "deletions_unsent",
-    NoBalance = "no_balance",
     SeveralFinishedValues = "several_finished_values",
     RemovedSchedules = "removed_schedules",
     ScheduleWarnings = "schedule_warnings",

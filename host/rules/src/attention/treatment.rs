@@ -129,9 +129,7 @@ impl AttentionKind {
             | Self::Expiry
             | Self::Keys
             | Self::Unrecognized(_) => (Check, Isolated, UpToAYear, AsFinding),
-            Self::NoBalance | Self::DeletionsUnsent | Self::SeveralFinishedValues => {
-                (Check, Isolated, Permanent, Never)
-            }
+            Self::DeletionsUnsent | Self::SeveralFinishedValues => (Check, Isolated, Permanent, Never),
             Self::RowsToFollow
             | Self::SourceInDoubt
             | Self::QueryUnchecked

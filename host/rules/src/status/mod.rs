@@ -37,8 +37,10 @@ pub struct DestinationFacts {
     pub owed: Vec<OwedRows>,
     /// For a destination without a ledger: when the first export after the last delivery was skipped as too small.
     pub skipped_since: Option<OffsetDateTime>,
-    /// `None` if no balance is configured, or if there is nothing to balance yet.
+    /// `None` if it is not balanced daily, or if there is nothing to balance yet.
     pub balance: Option<Balance>,
+    /// Why the full balance cannot finish, although the shorter daily one does.
+    pub why_not_fully_balanced: Option<String>,
     /// When a balance last found a sent row whose amount has changed, or whose key was reused.
     pub rows_changed_at: Option<OffsetDateTime>,
     /// The keys of the newest jobs that a restore has lost, and that nothing has made up for.
@@ -122,6 +124,7 @@ pub enum Violation {
         why: String,
     },
     BalanceOverdue,
+    FullBalanceFails(String),
     RowsChanged(OffsetDateTime),
     JobsLost(Vec<String>),
     Unanswered(Vec<String>),
@@ -140,6 +143,7 @@ impl DestinationFacts {
         all.extend(any(&self.unclear_answers).map(Violation::UnclearAnswers));
         all.extend(any(&self.lost_jobs).map(Violation::JobsLost));
         all.extend(self.rows_changed_at.map(Violation::RowsChanged));
+        all.extend(self.why_not_fully_balanced.clone().map(Violation::FullBalanceFails));
         all.extend(self.due_while_disabled());
         let removed = self.removed_schedules.iter().filter_map(|one| self.of_removed_schedule(one));
         let rows =

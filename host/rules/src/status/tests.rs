@@ -40,6 +40,7 @@ fn idle(now: i64) -> DestinationFacts {
         owed: Vec::new(),
         skipped_since: None,
         balance: None,
+        why_not_fully_balanced: None,
         rows_changed_at: None,
         is_retired: false,
         lost_jobs: Vec::new(),

@@ -51,6 +51,7 @@ pub struct WaitingRows {
 #[derive(Debug, Deserialize)]
 pub struct LastBalance {
     pub why_incomplete: Option<String>,
+    pub why_not_full: Option<String>,
     pub rows_changed_at: Option<Timestamp>,
     /// The next balance can start: a worker is running, and neither recovery mode nor a question about the ledger
     /// prevents it.

@@ -97,20 +97,79 @@ pub async fn add_up(pool: &Pool, tallies: &[RowTally]) -> Result<Vec<RowTally>, 
     Ok(run!(pool, "add_up_tallies", query.fetch_one)?.0)
 }
 
-/// Begins a balance that checks back as far as `reach`. Returns `None` in recovery mode, or while the ledger needs a
-/// person's decision.
+#[derive(Deserialize)]
+pub struct DeliveredPeriod {
+    /// The job's `period_start` and `period_end`.
+    pub period: (String, Option<String>),
+    pub began_at: Timestamp,
+}
+
+#[derive(Deserialize)]
+pub struct DeliveredPeriods {
+    pub periods: Vec<DeliveredPeriod>,
+    /// The balance must check the periods that have ended since this time.
+    pub back_to: Timestamp,
+    /// The rows of periods that began earlier may have been purged from the ledger.
+    pub complete_since: Option<Timestamp>,
+    pub now: Timestamp,
+}
+
+/// The periods of one scope whose files have arrived, for a balance that checks back as far as `reach`.
+pub async fn delivered_periods(
+    pool: &Pool,
+    record: i32,
+    scope: &str,
+    reach: Duration,
+) -> Result<DeliveredPeriods, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::delivered_periods
+           SELECT delivered_periods($1, $2, make_interval(secs => $3)) AS "answer!: Json<DeliveredPeriods>""#,
+        record,
+        scope,
+        reach.as_secs_f64()
+    );
+    Ok(run!(pool, "delivered_periods", query.fetch_one)?.0)
+}
+
+/// True if a balance has found that a wider period changes the rows of this version of the ledger's query.
+pub async fn is_unbalanced(pool: &Pool, record: i32, query_digest: &str) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::is_unbalanced
+           SELECT EXISTS (SELECT FROM row_records WHERE id = $1 AND unbalanced_query = $2) AS "is_unbalanced!""#,
+        record,
+        query_digest
+    );
+    run!(pool, "is_unbalanced", query.fetch_one)
+}
+
+/// Records what [`is_unbalanced`] returns. Later data may not show the difference any more.
+pub async fn mark_unbalanced(pool: &Pool, record: i32, query_digest: &str) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::mark_unbalanced
+         SELECT FROM mark_unbalanced($1, $2)",
+        record,
+        query_digest
+    );
+    run!(pool, "mark_unbalanced", query.execute).map(drop)
+}
+
+/// Begins a balance that checks back as far as `reach`, or else the `periods` from the first time to the second.
+/// Returns `None` in recovery mode, or while the ledger needs a person's decision.
 pub async fn begin(
     pool: &Pool,
     record: i32,
     asked: &AskedQuery,
     reach: Duration,
+    periods: Option<[time::OffsetDateTime; 2]>,
 ) -> Result<Option<BegunBalance>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::begin_balance
-           SELECT coalesce(begin_balance($1, $2, make_interval(secs => $3)), 'null') AS "answer!: Json<Option<BegunBalance>>""#,
+           SELECT coalesce(begin_balance($1, $2, make_interval(secs => $3), $4, $5), 'null') AS "answer!: Json<Option<BegunBalance>>""#,
         record,
         Json(asked) as _,
-        reach.as_secs_f64()
+        reach.as_secs_f64(),
+        periods.map(|[start, _]| start),
+        periods.map(|[_, end]| end)
     );
     Ok(run!(pool, "begin_balance", query.fetch_one)?.0)
 }
@@ -239,15 +298,22 @@ pub async fn finish(pool: &Pool, batch: i64) -> Result<u64, StoreError> {
     run!(pool, "finish_balance", query.fetch_one).map(i64::unsigned_abs)
 }
 
+pub struct DueBalance {
+    pub destination: Uuid,
+    /// It is time to check as far back as the ledger is complete.
+    pub is_full: bool,
+}
+
 /// Chooses one of these destinations whose balance is due. Each comes with the digest of this host's queries.
-pub async fn claim(pool: &Pool, served: &[Uuid], query_digests: &[String]) -> Result<Option<Uuid>, StoreError> {
-    let query = sqlx::query_scalar!(
+pub async fn claim(pool: &Pool, served: &[Uuid], query_digests: &[String]) -> Result<Option<DueBalance>, StoreError> {
+    let query = sqlx::query_as!(
+        DueBalance,
         r#"-- store::claim_balance
-           SELECT claim_balance($1, $2) AS "claimed""#,
+           SELECT destination AS "destination!", is_full AS "is_full!" FROM claim_balance($1, $2)"#,
         served,
         query_digests
     );
-    run!(pool, "claim_balance", query.fetch_one)
+    run!(pool, "claim_balance", query.fetch_optional)
 }
 
 /// Stores the result of a destination's balance. `figures` is `None` if the balance has failed.
@@ -272,4 +338,15 @@ pub async fn record(
         figures.map(Json) as _
     );
     run!(pool, "record_balance", query.execute).map(drop)
+}
+
+/// Records that a full balance has finished, or why it has failed where a shorter one succeeded.
+pub async fn record_full(pool: &Pool, destination: Uuid, failure: Option<&str>) -> Result<(), StoreError> {
+    let query = sqlx::query!(
+        "-- store::record_full_balance
+         SELECT FROM record_full_balance($1, $2)",
+        destination,
+        failure
+    );
+    run!(pool, "record_full_balance", query.execute).map(drop)
 }

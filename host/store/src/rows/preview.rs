@@ -18,6 +18,8 @@ pub struct PreviewedLedger {
     pub delivered_until: OffsetDateTime,
     /// What `delivered_until` would be without the owed rows.
     pub watermark: OffsetDateTime,
+    /// The `:period_start` with which a query would return the missed rows that are due.
+    pub owed_periods_start: Option<OffsetDateTime>,
     /// The destination's active version has the same `row_key` and `send`.
     pub is_in_force: bool,
     pub waits: Option<Json<RowsWait>>,
@@ -37,6 +39,7 @@ pub async fn record(
            SELECT id, to_jsonb(encode(secret, 'hex')) AS "secret!: _",
                   delivered_until(id, sha256(secret || convert_to($5, 'UTF8'))) AS "delivered_until!",
                   watermark(id, sha256(secret || convert_to($5, 'UTF8'))) AS "watermark!",
+                  start_of_owed_periods(id, sha256(secret || convert_to($5, 'UTF8'))) AS owed_periods_start,
                   retired_at IS NULL AND to_jsonb(send) = $4 AS "is_in_force!",
                   to_jsonb(why_rows_wait(destination_id)) AS "waits: _"
            FROM row_records WHERE destination_id = $1 AND query = $2 AND row_key = $3"#,

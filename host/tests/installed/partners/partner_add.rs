@@ -137,7 +137,7 @@ async fn a_watermark_is_proposed_only_where_it_loses_no_row() -> anyhow::Result<
     let add = "waybill partner add acme --to . --from-env DB --all-rows --format csv --schedule 02:00 --time-zone UTC";
     let period =
         "SELECT id FROM orders WHERE paid_at >= :period_start::timestamptz AND paid_at < :period_end::timestamptz";
-    let cases: [(&str, &[&str]); 8] = [
+    let cases: [(&str, &[&str]); 7] = [
         ("--table sales", &["WHERE \"placed_at\" >="]),
         ("--send once --sql 'SELECT id, utc FROM sales'", &["WHERE \"utc\" >="]),
         ("--table 'public.Odd: one'", &["by order, a\"b", "to_json(\"tags\")", "AT TIME ZONE 'UTC'"]),
@@ -147,8 +147,7 @@ async fn a_watermark_is_proposed_only_where_it_loses_no_row() -> anyhow::Result<
             &["once, by n", "WHERE \"created_at\" >="],
         ),
         ("--send once --sql 'SELECT id, paid_at AS created_at FROM orders'", &[READS_ALL]),
-        (&format!("--row-key id --sql '{period}'"), &["Warning", "Leave that bound out", period]),
-        ("--row-key id --sql 'SELECT id FROM orders WHERE paid_at >= :delivered_until::timestamptz'", &["3650d"]),
+        (&format!("--row-key id --sql '{period}'"), &[period]),
     ];
     let added = |options: &str| {
         installation.run(&format!("{add} {options}; cat partners/acme/destinations.toml; rm -r partners"))
@@ -159,7 +158,9 @@ async fn a_watermark_is_proposed_only_where_it_loses_no_row() -> anyhow::Result<
     added("--row-key id --sql 'SELECT id FROM orders WHERE paid_at < :period_end::timestamptz'")
         .says(0, &["Added"])
         .omits(&["Warning"]);
-    added(&format!("--row-key id --sql '{period}'")).omits(&["balance ="]);
+    for query in [period, "SELECT id FROM orders WHERE paid_at >= :delivered_until::timestamptz"] {
+        added(&format!("--row-key id --sql '{query}'")).says(0, &["Added"]).omits(&["balance ="]);
+    }
     added("--table sales").says(0, &["reused key would go unnoticed"]).omits(&["created ="]);
     typed(&installation, add, &["SELECT * FROM orders WHERE paid_at IS NOT NULL", "new", "", "none", ""])
         .says(0, &["[id]", READS_ALL, "`created` names the column created_at"])

@@ -13,6 +13,7 @@ mod moving;
 mod ordinary;
 mod owed;
 mod parallel_pieces;
+mod periods;
 mod pieces;
 mod plans;
 mod promise;

@@ -8,15 +8,6 @@ use super::{DESTINATIONS, MANIFEST, add, edited, next_file, sql, state, with_mar
 use crate::http::console::browse;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_query_without_a_watermark_is_not_said_to_need_a_balance() -> anyhow::Result<()> {
-    let acme = super::payments(&[waybill_tests::sftp_partner::KEEPS], "once", "").await?;
-    let _host = acme.host().await?;
-    assert_eq!(acme.count("row_records"), 1);
-    acme.run("waybill doctor").omits(&["no_balance"]);
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_limit_is_reported_and_keeps_the_watermark_and_max_rows_sends_the_rest_later() -> anyhow::Result<()> {
     let acme = with_margin("once", "", "").await?;
     sql(&acme, "INSERT INTO source.payments SELECT n, 10, now() - interval '3 days' FROM generate_series(3, 7) AS n");
@@ -24,7 +15,7 @@ async fn a_limit_is_reported_and_keeps_the_watermark_and_max_rows_sends_the_rest
     let host = acme.host().await?;
     acme.run("waybill partner check acme").says(0, &["LIMIT 2", "max_rows"]);
     assert_eq!(next_file(&acme, "a").await?, [1, 2]);
-    acme.run("waybill doctor").says(4, &["rows_limited", "no_balance"]);
+    acme.run("waybill doctor").says(4, &["rows_limited"]);
     acme.edit(DESTINATIONS, " LIMIT 2", "");
     let _host = edited(&acme, host, "row_key =", "max_rows = 3\nrow_key =").await?;
     assert_eq!((next_file(&acme, "b").await?, state(&acme, "b").as_str()), (vec![3, 4, 5], "rows_to_follow"));

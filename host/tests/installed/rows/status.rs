@@ -19,7 +19,7 @@ pub(super) fn quiet(acme: SftpPartner) -> SftpPartner {
 }
 
 /// Lets time pass in the database, and returns a new host, whose own clock has stayed behind.
-async fn after(acme: &SftpPartner, host: Process, interval: &str) -> anyhow::Result<Process> {
+pub(super) async fn after(acme: &SftpPartner, host: Process, interval: &str) -> anyhow::Result<Process> {
     host.stop();
     acme.database.pass(interval).await?;
     let host = acme.serve(&["acme"]).await?;
@@ -112,11 +112,12 @@ async fn prb_02_exports_that_are_skipped_as_too_small_need_a_person_after_a_week
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn prb_02_a_balance_that_cannot_run_needs_a_person() -> anyhow::Result<()> {
     let acme = quiet(payments(&[KEEPS], "once", "scope = ['period_start']\nbalance = '90d'").await?);
-    acme.edit(DESTINATIONS, "ORDER BY id", "WHERE at >= :period_start::timestamptz ORDER BY id");
+    let bounds = "WHERE at >= greatest(:period_start::timestamptz, :delivered_until::timestamptz) ORDER BY id";
+    acme.edit(DESTINATIONS, "ORDER BY id", bounds);
     let host = acme.host().await?;
     acme.becomes(&acme.create("a --scope period_start=2020-01-01T00:00:00Z"), "Completed").await?;
     acme.ok("waybill partner balance acme");
-    acme.run("waybill status").says(4, &["Not balanced: acme", "Leave that bound out"]);
+    acme.run("waybill status").says(4, &["Not balanced: acme", "Remove one of the two"]);
     acme.ok("waybill doctor snooze balance_failed --for 300d --reason 'no row is ever late'");
     let _host = edited(&acme, host, "balance =", "keep_rows = '400d'\nbalance =").await?;
     acme.until("waybill status", GREEN).await.map(drop)

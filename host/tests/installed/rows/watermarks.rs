@@ -1,13 +1,14 @@
 //! A watermark hides no row in silence, and dropping it sends none twice.
 
-use waybill_tests::SftpPartner;
+use waybill_tests::{Process, SftpPartner, wait};
 
+use super::status::{GREEN, after, quiet};
 use super::{DESTINATIONS, add, edited, ids, next_file, sql, with_margin};
 
 const WATERMARK: &str = "at >= :delivered_until::timestamptz - interval '1 day' AND ";
 
 /// The rows 1 and 2 were sent and purged, and the query has since lost its watermark. The job `c` waits, with the new row 3.
-async fn without_watermark_after_a_purge() -> anyhow::Result<(SftpPartner, waybill_tests::Process, String)> {
+async fn without_watermark_after_a_purge() -> anyhow::Result<(SftpPartner, Process, String)> {
     let acme = with_margin("once", "", "keep_rows = '10d'").await?;
     let host = acme.host().await?;
     acme.delivered("a").await?;
@@ -53,25 +54,95 @@ async fn putting_the_watermark_back_ends_the_wait_and_a_balance_has_made_no_purg
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_short_balance_and_changed_rows_without_a_creation_time_are_noted() -> anyhow::Result<()> {
-    let acme = super::status::quiet(with_margin("once", "", "balance = '90d'").await?);
+async fn changed_rows_without_a_creation_time_are_noted() -> anyhow::Result<()> {
+    let acme = quiet(with_margin("once", "", "").await?);
     let host = acme.host().await?;
     acme.delivered("a").await?;
-    acme.run("waybill partner check acme").says(0, &["3650d"]);
-    acme.ok("waybill partner balance acme; waybill doctor")
-        .says(0, &["could reach further back"])
-        .omits(&["`created`"]);
+    acme.ok("waybill partner balance acme; waybill doctor").omits(&["`created`"]);
     sql(&acme, "UPDATE source.payments SET amount = 11");
     acme.ok("waybill partner balance acme; waybill status; waybill doctor").says(0, &["set `created`"]);
 
     acme.edit(DESTINATIONS, "id, amount", "id, amount, at");
-    acme.edit(DESTINATIONS, "row_key =", "created = 'at'\nrow_key =");
-    let host = edited(&acme, host, "balance =", "keep_rows = '180d'\nbalance =").await?;
-    acme.ok("waybill partner check acme; waybill doctor").omits(&["3650d", "`created`"]);
-
-    acme.edit(DESTINATIONS, "balance = '90d'", "");
-    let _host = edited(&acme, host, WATERMARK, "").await?;
-    acme.delivered("b").await?;
-    acme.ok("waybill partner check acme; waybill doctor").omits(&["3650d"]);
+    let _host = edited(&acme, host, "row_key =", "created = 'at'\nrow_key =").await?;
+    acme.ok("waybill partner check acme; waybill doctor").omits(&["`created`"]);
     Ok(())
+}
+
+const RELEASE_AFTER_A_LONG_HOLD: &str = "INSERT INTO source.payments VALUES (3, 10, now() - interval '150 days')";
+
+/// Lets a day or more pass, and waits for the balance that is then due.
+async fn next_balance(acme: &SftpPartner, host: Process, interval: &str) -> anyhow::Result<Process> {
+    let last = || acme.ok("waybill partner show acme --json").json()["record_of_rows"]["balanced_at"].clone();
+    let before = last();
+    let host = after(acme, host, interval).await?;
+    wait::until("a balance has run", async || Ok((last() != before).then_some(()))).await?;
+    Ok(host)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_payment_that_is_released_after_a_long_hold_is_found_without_a_setting() -> anyhow::Result<()> {
+    let acme = quiet(with_margin("once", "", "").await?);
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    let host = next_balance(&acme, host, "25 hours").await?;
+    acme.until("waybill status", GREEN).await?;
+
+    sql(&acme, RELEASE_AFTER_A_LONG_HOLD);
+    let _host = next_balance(&acme, host, "25 hours").await?;
+    acme.run("waybill status").says(4, &["partner balance acme --send"]);
+    assert_eq!(next_file(&acme, "b").await?, [0; 0]);
+    acme.ok("waybill partner balance acme --send --reason released");
+    assert_eq!(next_file(&acme, "c").await?, [3]);
+    acme.until("waybill status", GREEN).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_short_balance_limits_only_the_daily_run() -> anyhow::Result<()> {
+    let acme = quiet(with_margin("once", "", "balance = '90d'").await?);
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    let host = next_balance(&acme, host, "25 hours").await?;
+    sql(&acme, RELEASE_AFTER_A_LONG_HOLD);
+    let host = next_balance(&acme, host, "25 hours").await?;
+    acme.until("waybill status", GREEN).await?;
+    let _host = next_balance(&acme, host, "6 days").await?;
+    acme.run("waybill status").says(4, &["partner balance acme --send"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_full_balance_that_cannot_finish_is_reported_once_and_recent_rows_are_still_checked() -> anyhow::Result<()> {
+    let acme = quiet(with_margin("once", "", "").await?);
+    acme.edit(DESTINATIONS, "id, amount", "id, 100 / amount");
+    acme.edit(DESTINATIONS, "amount > 0", "amount >= 0");
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    sql(&acme, "INSERT INTO source.payments VALUES (3, 0, now() - interval '150 days')");
+    let host = next_balance(&acme, host, "25 hours").await?;
+    acme.until("waybill status", GREEN).await?;
+    let host = next_balance(&acme, host, "25 hours").await?;
+    acme.until("waybill status", "the full one cannot finish").await?;
+
+    sql(&acme, "INSERT INTO source.payments VALUES (4, 10, now() - interval '20 days')");
+    let _host = next_balance(&acme, host, "25 hours").await?;
+    acme.run("waybill status").says(4, &["the full one cannot finish", "partner balance acme --send"]);
+    sql(&acme, "DELETE FROM source.payments WHERE id > 2");
+    acme.ok("waybill partner balance acme --back 100y");
+    acme.until("waybill status", GREEN).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn without_a_daily_balance_builds_search_for_withdrawn_rows_and_no_balance_is_overdue() -> anyhow::Result<()> {
+    let acme = quiet(with_margin("once", "", "balance = 'off'").await?);
+    let host = acme.host().await?;
+    acme.delivered("a").await?;
+    add(&acme, 3);
+    acme.ok("waybill partner balance acme");
+    sql(&acme, "UPDATE source.payments SET amount = 0 WHERE id = 3");
+    acme.delivered("b").await?;
+    let _host = after(&acme, host, "9 days").await?;
+    acme.delivered("c").await?;
+    sql(&acme, "UPDATE source.payments SET amount = 10");
+    assert_eq!(next_file(&acme, "d").await?, [3]);
+    acme.until("waybill status", GREEN).await.map(drop)
 }

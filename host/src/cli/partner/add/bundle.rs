@@ -12,7 +12,6 @@ use waybill_bundle::Manifest;
 use waybill_plugin::{Destination, examine};
 use waybill_remote::sftp::KeyPair;
 use waybill_rules::environment::Environment;
-use waybill_rules::rows::LONGEST_BALANCE_DAYS;
 use waybill_source::Dialect;
 
 use super::access::Entries;
@@ -222,15 +221,15 @@ impl Draft {
         } else {
             "# Only the query's results are sent. Jobs cannot upload a file of their own.\nfiles = false\n"
         };
-        // No balance can check a query with :period_start.
-        let balance = self.query.as_ref().filter(|query| query.begins_with_history()).map(|query| {
-            if query.reads_delivered_until() {
-                format!("# A daily check searches this far back for rows that the watermark hides.\nbalance = \"{LONGEST_BALANCE_DAYS}d\"\n")
-            } else {
-                "# A daily check compares the query's rows with those that were sent.\nbalance = \"90d\"\n".to_owned()
+        // A query with a lower bound or a creation time is balanced without a setting.
+        let balance = match &self.query {
+            Some(query)
+                if query.begins_with_history() && !query.reads_delivered_until() && query.created().is_none() =>
+            {
+                "# A daily check compares the query's rows with those that were sent.\nbalance = \"90d\"\n"
             }
-        });
-        let balance = balance.unwrap_or_default();
+            _ => "",
+        };
         let keeping = self.keeping.rules(!self.file.has_query());
         let schedule = self.schedule.entries().filter(|_| extent == Extent::Whole);
         let schedule = schedule.map(|entries| format!("\n[[destination.schedule]]\n{}\n", lines(&entries)));

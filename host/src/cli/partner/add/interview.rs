@@ -264,7 +264,6 @@ impl Interview<'_> {
             }
         }
         query.offer_search_columns(prompt)?;
-        query.warn_of_periods(self.output);
         Ok(())
     }
 

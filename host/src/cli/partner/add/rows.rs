@@ -7,7 +7,6 @@ use waybill_source::{Column, Layout};
 use super::prompt::{Prompt, yes_or_no};
 use super::proposal::creation_column;
 use super::query::{Query, ask_for_key};
-use crate::cli::output::Output;
 
 pub(super) fn ask_which_rows(prompt: Prompt) -> anyhow::Result<String> {
     let question = "Should each file contain all rows, only new rows, or new and changed rows? [all/new/changes]";
@@ -63,18 +62,6 @@ impl Query {
         creation_column(layout).filter(|_| send == "once").map(|column| column.name.as_str())
     }
 
-    /// Warns of a query that selects new rows by the start of their period.
-    pub fn warn_of_periods(&self, output: Output) {
-        let [start, _] = PERIOD;
-        if self.skips_sent_rows() && self.parameters().contains(start) {
-            output.notice(
-                "Warning: a query with :period_start loses a row that is committed or released after its period's file \
-                 was built. Leave that bound out, because the ledger removes the rows that were sent. The first file \
-                 then has all older rows, unless you skip them.",
-            );
-        }
-    }
-
     /// Says in a few words which rows are sent.
     pub fn which_rows(&self) -> String {
         match &self.keyed {
@@ -94,7 +81,7 @@ impl Query {
     pub fn explanation(&self) -> String {
         let reading = if self.has_proposed_watermark {
             "\nEach run looks back two days for rows that were committed late. A daily check reports any \
-             older missed rows from the last ten years."
+             older missed rows."
         } else if self.begins_with_history() && !self.reads_delivered_until() {
             "\nEach run reads all rows of this query, and leaves out those that were already sent."
         } else {

@@ -1,0 +1,111 @@
+//! A query with `:period_start` is balanced over the periods that were delivered.
+
+use waybill_tests::SftpPartner;
+use waybill_tests::sftp_partner::KEEPS;
+
+use super::status::{GREEN, after, quiet};
+use super::{DESTINATIONS, lines, sql, with_payments};
+
+const PERIOD: &str = "WHERE at >= :period_start::timestamptz AND at < :period_end::timestamptz";
+
+/// The payments 1 and 2 were booked on the first and second of March.
+async fn by_period(send: &str) -> anyhow::Result<SftpPartner> {
+    let acme = quiet(with_payments(SftpPartner::with_clock(&[KEEPS]).await?, send, ""));
+    acme.edit(DESTINATIONS, "ORDER BY id", &format!("{PERIOD} ORDER BY id"));
+    sql(&acme, "UPDATE source.payments SET at = make_timestamptz(2026, 3, id, 12, 0, 0, 'UTC')");
+    Ok(acme)
+}
+
+fn book(acme: &SftpPartner, id: u32, day: u32) {
+    sql(acme, &format!("INSERT INTO source.payments VALUES ({id}, 10, '2026-03-{day:02}T12:00:00Z')"));
+}
+
+fn job_of(day: u32) -> String {
+    let [start, end] = [day, day + 1].map(|day| format!("2026-03-{day:02}T00:00:00Z"));
+    format!("day-{day} --scope period_start={start} --scope period_end={end}")
+}
+
+async fn file_of(acme: &SftpPartner, day: u32) -> anyhow::Result<Vec<String>> {
+    acme.becomes(&acme.create(&job_of(day)), "Completed").await?;
+    Ok(lines(acme, &format!("day-{day}")))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_row_that_missed_its_period_is_found_and_sent_but_not_those_of_other_periods() -> anyhow::Result<()> {
+    let acme = by_period("once").await?;
+    book(&acme, 4, 4);
+    book(&acme, 5, 5);
+    let host = acme.host().await?;
+    // The first day is from before the ledger began, and the fourth is canceled.
+    assert_eq!(file_of(&acme, 2).await?, ["2,10"]);
+    assert_eq!(file_of(&acme, 3).await?, [""; 0]);
+    let canceled = acme.create(&format!("{} --not-before 2100-01-01T00:00:00Z", job_of(4)));
+    acme.ok(&format!("waybill job cancel {canceled}"));
+    assert_eq!(file_of(&acme, 5).await?, ["5,10"]);
+    acme.ok("waybill partner balance acme").says(0, &["2 delivered", "0 owed"]).omits(&["not fully checked"]);
+
+    book(&acme, 3, 3);
+    let _host = after(&acme, host, "25 hours").await?;
+    acme.until("waybill status", "partner balance acme --send").await?;
+    assert_eq!(file_of(&acme, 6).await?, [""; 0]);
+    acme.ok("waybill partner balance acme --send --reason 'committed late'").says(0, &["1 row"]);
+    // A balance that does not reach the row must not take it for withdrawn.
+    acme.ok("waybill partner balance acme --back 1d").says(0, &["1 owed"]);
+    book(&acme, 7, 7);
+    assert_eq!(file_of(&acme, 7).await?, ["3,10", "7,10"]);
+    acme.ok("waybill partner balance acme").says(0, &["4 delivered", "0 owed"]);
+    acme.until("waybill status", GREEN).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_row_that_is_sent_again_reaches_a_later_period_through_the_balance() -> anyhow::Result<()> {
+    let acme = by_period("once").await?;
+    let _host = acme.host().await?;
+    file_of(&acme, 1).await?;
+    acme.ok("waybill row resend acme 1 --reason lost");
+    assert_eq!(file_of(&acme, 2).await?, ["2,10"]);
+    acme.run("waybill partner balance acme").says(4, &["--send"]);
+    acme.ok("waybill partner balance acme --send --reason lost");
+    assert_eq!(file_of(&acme, 3).await?, ["1,10"]);
+    acme.until("waybill status", GREEN).await.map(drop)
+}
+
+/// Each file has the sum of every payer in its period.
+async fn with_sums() -> anyhow::Result<SftpPartner> {
+    let acme = by_period("changes").await?;
+    acme.edit(DESTINATIONS, "id, amount", "id, sum(amount)");
+    acme.edit(DESTINATIONS, "ORDER BY id", "GROUP BY id ORDER BY id");
+    Ok(acme)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn sums_over_a_period_are_not_balanced_and_need_nobody() -> anyhow::Result<()> {
+    let acme = with_sums().await?;
+    book(&acme, 1, 2);
+    let _host = acme.host().await?;
+    for day in 1..=2 {
+        file_of(&acme, day).await?;
+    }
+    acme.ok("waybill partner balance acme").says(0, &["as sums do"]);
+    // By now, both payments of the first payer are in one of the parts that a balance compares.
+    for day in 3..=4 {
+        file_of(&acme, day).await?;
+    }
+    acme.ok("waybill partner balance acme").says(0, &["as sums do"]);
+    acme.until("waybill status", GREEN).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_build_does_not_read_back_for_a_missed_row_if_that_would_change_its_sums() -> anyhow::Result<()> {
+    let acme = with_sums().await?;
+    let _host = acme.host().await?;
+    file_of(&acme, 1).await?;
+    book(&acme, 3, 1);
+    acme.run("waybill partner balance acme").says(4, &["1 owed"]);
+    acme.ok("waybill partner balance acme --send --reason 'committed late'");
+    book(&acme, 1, 2);
+    assert_eq!(file_of(&acme, 2).await?, ["2,10"]);
+    acme.run("waybill status").says(4, &["acme"]);
+    acme.ok("waybill row owed acme").says(0, &["no longer"]);
+    Ok(())
+}
