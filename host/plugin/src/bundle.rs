@@ -335,9 +335,10 @@ pub(crate) fn has_recipients(destination: &Destination) -> Result<(), CallError>
 }
 
 pub(crate) fn plugin_job(destination: &Destination, job: &ClaimedJob) -> Result<types::Job, CallError> {
-    let local = destination.rules.time_zone.clone().unwrap_or_default().rfc_3339(job.created_at);
+    let zone = destination.rules.time_zone.clone().unwrap_or_default();
     let extra = [
-        ("local-time", Some(local)),
+        ("local-time", Some(zone.rfc_3339(job.created_at))),
+        ("time-zone", Some(zone.name().to_owned())),
         ("serial", destination.inputs.serial.map(|serial| serial.to_string())),
         ("day-serial", destination.inputs.serial.map(|_| destination.inputs.counts.day_serial.to_string())),
         ("rows-before", destination.inputs.serial.map(|_| destination.inputs.counts.rows_before.to_string())),

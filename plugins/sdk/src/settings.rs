@@ -50,6 +50,11 @@ impl Job {
         value_of(&self.extra, "local-time").map_or_else(utc, str::to_owned)
     }
 
+    /// The name of the destination's time zone, such as `Europe/Berlin`.
+    pub fn time_zone(&self) -> &str {
+        value_of(&self.extra, "time-zone").unwrap_or("UTC")
+    }
+
     /// The delivery's serial number, where the destination has them.
     pub fn serial(&self) -> Option<u64> {
         value_of(&self.extra, "serial")?.parse().ok()

@@ -4,6 +4,7 @@ mod archives;
 mod builtins;
 mod columns;
 pub mod formats;
+mod local_values;
 mod members;
 pub mod openpgp;
 mod sources;

@@ -6,7 +6,7 @@
 //! | `parameters` | names of the scope's entries that are the query's parameters, separated by commas | all of the scope |
 //! | `columns` | the fields of a record, one per line or separated by commas: `column=WIDTH`, followed by any of `left` or `right` (alignment), `zero` (pad with zeros after the sign; needs `right`), `truncate` (shorten long values instead of failing), `unsigned` (a negative number fails the build), `implied:2` (implied decimals, so 12.5 is `1250`; more decimals fail the build), as in `number=10 right zero` | must be set |
 //! | `header`, `trailer` | the fields of the first and last record, written like `columns` but with text instead of column names: `T=1, {rows}=9 right zero, {date}=8`. The text may have `{key}`, and `{date}`, `{time}` and `{serial}` as in the file's name, and in the trailer `{rows}` and `{records}` (the rows, and all records with header and trailer) and `{sum:column}`, the exact sum of one of `columns`. Quote text that contains a comma. A record that is shorter than those of the rows is filled with spaces | no such record |
-//! | `count` | what a width counts: `characters` (Unicode code points) or `bytes` of the encoding | `characters` |
+//! | `count` | what a width counts: `characters` (Unicode code points) or `bytes` of the encoding | a character for which they differ, such as `ü` in UTF-8, fails the build |
 //! | `line_ending` | `crlf`, `lf` or `none`, after each record | `crlf` |
 //! | `encoding` | `utf-8`, `utf-16le`, `utf-16be`, `us-ascii`, `iso-8859-1`, `windows-1252`, or another (see Encodings in the guide to settings), but none with shift states | `utf-8` |
 //! | `compose` | when a letter and its separate accent become one character (NFC): `always`, or `necessary`, which is for a value that the encoding cannot hold otherwise, and with `replace` | `necessary` |
@@ -18,7 +18,7 @@
 
 use std::num::NonZeroU16;
 
-use waybill_guest::table::{Charset, Query, Spelling, Wanted, Words, columns};
+use waybill_guest::table::{Charset, Query, Spelling, Wanted, Widths, Words, columns};
 use waybill_guest::{Declaration, Failure, Job, Template};
 
 use crate::layout::{FORM, Field};
@@ -30,7 +30,7 @@ pub struct Options {
     pub columns: Vec<Wanted>,
     pub header: Vec<(Template, Field)>,
     pub trailer: Vec<(Template, Field)>,
-    pub in_bytes: bool,
+    pub widths: Widths,
     pub line_ending: &'static str,
     pub charset: Charset,
     pub words: Words,
@@ -62,7 +62,7 @@ impl Options {
         all.extend([
             Declaration::text("columns").required(),
             Declaration::number("block"),
-            Declaration::choice("count", &["characters", "bytes"]),
+            Widths::declared(),
             Declaration::choice("line_ending", &["crlf", "lf", "none"]),
             Declaration::choice("compose", &["necessary", "always"]),
         ]);
@@ -72,15 +72,9 @@ impl Options {
     pub fn read(job: &Job) -> Result<Self, Failure> {
         let encoding = job.setting_or("encoding", "utf-8");
         let charset = Charset::named(encoding)?;
-        let in_bytes = job.one_of("count", &[("characters", false), ("bytes", true)])?;
         if charset.has_states() {
             return Err(Failure::Invalid(format!(
                 "the setting \"encoding\" is {encoding:?}: its escape sequences have no place in a field of fixed width"
-            )));
-        }
-        if in_bytes && matches!(charset, Charset::Utf16 { .. }) {
-            return Err(Failure::Invalid(format!(
-                "the setting \"count\" is \"bytes\", but a character of {encoding} has two or four: count characters"
             )));
         }
         let columns = columns("columns", job.required("columns")?, FORM)?;
@@ -95,7 +89,7 @@ impl Options {
             columns,
             header: record(job, "header", &["key"])?,
             trailer: record(job, "trailer", &in_trailer)?,
-            in_bytes,
+            widths: Widths::read(job, charset)?,
             line_ending: job.one_of("line_ending", &[("crlf", "\r\n"), ("lf", "\n"), ("none", "")])?,
             charset,
             words: Words::read(job),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use waybill_guest::table::{Encoder, Format, Picked, Unencodable};
+use waybill_guest::table::{Encoder, Format, Picked, Widths};
 use waybill_guest::{Failure, Row, Template, Value};
 
 use crate::layout::Field;
@@ -46,7 +46,7 @@ impl<'a> Records<'a> {
             options,
             width,
             sums,
-            fitting: Fitting { encoder: options.charset.encoder(), in_bytes: options.in_bytes, scratch: Vec::new() },
+            fitting: Fitting { encoder: options.charset.encoder(), widths: options.widths },
         })
     }
 
@@ -132,8 +132,7 @@ impl Format for Records<'_> {
 /// Measures, fills and encodes.
 struct Fitting {
     encoder: Encoder,
-    in_bytes: bool,
-    scratch: Vec<u8>,
+    widths: Widths,
 }
 
 impl Fitting {
@@ -157,17 +156,10 @@ impl Fitting {
                 u32::from(character)
             )));
         }
-        let (mut used, mut end) = (0, text.len());
-        for (at, character) in text.char_indices() {
-            let more = self.size(character).map_err(|missing| Failure::Other(missing.told(&place())))?;
-            if field.truncate && used + more > field.width {
-                end = at;
-                break;
-            }
-            used += more;
-        }
+        let text = if field.truncate { self.widths.cut(text, field.width) } else { text };
+        let used = self.widths.of_text(text);
         if used > field.width {
-            let unit = if self.in_bytes { "bytes" } else { "characters" };
+            let unit = self.widths.unit();
             return Err(Failure::Other(format!(
                 "{}: the value has {used} {unit}, but the field is {} wide: agree on a wider one with the partner, shorten the value in the \
                  query, or add `truncate` to the field",
@@ -175,15 +167,9 @@ impl Fitting {
                 field.width
             )));
         }
-        let fitting = text.get(..end).unwrap_or_default();
-        self.plain(&field.filled(fitting, field.width - used, missing), bytes)
-    }
-
-    /// What a character adds to the width.
-    fn size(&mut self, character: char) -> Result<usize, Unencodable> {
-        self.scratch.clear();
-        self.encoder.encode(character.encode_utf8(&mut [0; 4]), &mut self.scratch)?;
-        Ok(if self.in_bytes { self.scratch.len() } else { 1 })
+        self.widths.check(text).map_err(|why| format!("{}: {why}", place()))?;
+        let filled = field.filled(text, field.width - used, missing);
+        self.encoder.encode(&filled, bytes).map_err(|missing| Failure::Other(missing.told(&place())))
     }
 
     /// Appends what is known to be in the encoding.
@@ -231,7 +217,7 @@ mod tests {
             vec![Value::Integer(-42), text("Ünal")],
             vec![Value::Null, Value::Null],
         ];
-        assert_eq!(utf8(&[COLUMNS], rows), "00007Müller\r\n-0042Ünal  \r\n           \r\n");
+        assert_eq!(utf8(&[COLUMNS, ("count", "characters")], rows), "00007Müller\r\n-0042Ünal  \r\n           \r\n");
         let right = [("columns", "name=6 right, id=3"), ("line_ending", "none"), ("null", "?")];
         assert_eq!(utf8(&right, vec![vec![Value::Null, text("Ana")]]), "   Ana?  ");
     }
@@ -259,7 +245,7 @@ mod tests {
             "{said}"
         );
         assert!(!said.contains("Secret"), "{said}");
-        let cut = [("columns", "name=6 truncate, id=2 right truncate")];
+        let cut = [("columns", "name=6 truncate, id=2 right truncate"), ("count", "characters")];
         assert_eq!(utf8(&cut, vec![vec![Value::Integer(123), text("Müllermeister")]]), "Müller12\r\n");
         let trailer = [COLUMNS, ("trailer", "{rows}=1")];
         let rows = vec![vec![Value::Integer(1), text("x")]; 10];
@@ -279,6 +265,15 @@ mod tests {
         assert!(said.contains("the value has 7 bytes, but the field is 6 wide"), "{said}");
         let sjis = [("columns", "name=5"), ("count", "bytes"), ("encoding", "windows-31j"), ("line_ending", "none")];
         assert_eq!(file(&sjis, one("ア")).unwrap(), [0x83, 0x41, b' ', b' ', b' ']);
+    }
+
+    #[test]
+    fn a_character_of_several_bytes_is_refused_unless_it_is_cut_off_or_replaced() {
+        let said = refusal(&[COLUMNS], vec![Value::Integer(2), text("Müller")]);
+        assert!(said.starts_with("row 2, column \"name\": the character U+00FC takes more bytes"), "{said}");
+        let one = || vec![vec![Value::Null, text("Zoë")]];
+        assert_eq!(utf8(&[("columns", "name=2 truncate")], one()), "Zo\r\n");
+        assert_eq!(utf8(&[("columns", "name=4"), ("replace", "ë=e")], one()), "Zoe \r\n");
     }
 
     #[test]

@@ -119,7 +119,7 @@ fn join(state: &mut State<'_, '_>, name: &str, arguments: &[Value]) -> Result<Va
 }
 
 /// `%s` takes the number's text. `%d` and `%f` refuse a text, and would go by way of floating point.
-fn format(state: &mut State<'_, '_>, name: &str, arguments: &[Value]) -> Result<Value, Error> {
+pub fn format(state: &mut State<'_, '_>, name: &str, arguments: &[Value]) -> Result<Value, Error> {
     let has_number = arguments.iter().any(|argument| Number::of(argument).is_some());
     on_text(state, name, arguments).map_err(|error| {
         if has_number {

@@ -1,21 +1,42 @@
 //! Filters that format dates and times, and add days or the working days of the destination's calendar to them.
 
+use std::sync::Arc;
+
+use minijinja::value::Kwargs;
 use minijinja::{Environment, Error, Value};
 use waybill_guest::{Calendar, add_days, format_time};
 
 use crate::error::wrong;
 use crate::escape::text;
 use crate::number::operand;
+use crate::zones::Zones;
 
-pub fn add(environment: &mut Environment<'_>, calendar: Calendar) {
-    environment.add_filter("date", |value: &Value, format: &str| format_time(&text(value)?, format).map_err(wrong));
-    environment
-        .add_filter("add_days", |value: &Value, days: &Value| add_days(&text(value)?, whole(days)?).map_err(wrong));
-    let for_test = calendar.clone();
-    environment.add_test("working_day", move |value: &Value| for_test.is_working_day(&text(value)?).map_err(wrong));
-    environment.add_filter("add_working_days", move |value: &Value, days: &Value| {
-        calendar.add_working_days(&text(value)?, whole(days)?).map_err(wrong)
+pub fn add(environment: &mut Environment<'_>, calendar: Calendar, zones: Zones) {
+    let shared = Arc::new((calendar, zones));
+    let own = Arc::clone(&shared);
+    environment.add_filter("date", move |value: &Value, format: &str, named: Kwargs| {
+        own.1.apply(&text(value)?, zone(&named)?, Some(format), |time| format_time(time, format))
     });
+    let own = Arc::clone(&shared);
+    environment.add_filter("add_days", move |value: &Value, days: &Value, named: Kwargs| {
+        let days = whole(days)?;
+        own.1.apply(&text(value)?, zone(&named)?, None, |time| add_days(time, days))
+    });
+    let own = Arc::clone(&shared);
+    environment.add_test("working_day", move |value: &Value, named: Kwargs| {
+        let (calendar, zones) = &*own;
+        zones.apply(&text(value)?, zone(&named)?, None, |time| calendar.is_working_day(time))
+    });
+    environment.add_filter("add_working_days", move |value: &Value, days: &Value, named: Kwargs| {
+        let ((calendar, zones), days) = (&*shared, whole(days)?);
+        zones.apply(&text(value)?, zone(&named)?, None, |time| calendar.add_working_days(time, days))
+    });
+}
+
+/// The argument `zone`, which is the only named one.
+fn zone(named: &Kwargs) -> Result<Option<&str>, Error> {
+    let zone = named.get("zone")?;
+    named.assert_all_used().map(|()| zone)
 }
 
 /// The number of days may come from a column of any numeric type.

@@ -1,10 +1,9 @@
-//! Filters for exact numbers and fields of fixed width. None rounds, and only `cut` shortens.
+//! Filters for exact numbers. None rounds.
 
 use minijinja::value::{Kwargs, Rest, ValueOrKwargs};
 use minijinja::{Environment, Error, Value};
 
 use crate::error::wrong;
-use crate::escape::text;
 use crate::exact::Exact;
 use crate::number::{Number, as_text, operand};
 
@@ -24,19 +23,10 @@ pub fn add(environment: &mut Environment<'_>) {
     environment.add_filter("sum", sum);
     environment.add_filter("count", count);
     environment.add_filter("length", count);
-    environment.add_filter("fit", fit);
-    environment.add_filter("cut", |value: &Value, width: usize| {
-        text(value).map(|text| text.chars().take(width).collect::<String>())
-    });
-    environment
-        .add_filter("left", |value: &Value, width: usize| fit(value, width).map(|text| format!("{text:<width$}")));
-    environment
-        .add_filter("right", |value: &Value, width: usize| fit(value, width).map(|text| format!("{text:>width$}")));
-    environment.add_filter("zeros", zeros);
     environment.add_function("fail", |why: &str| Err::<Value, _>(wrong(why)));
 }
 
-fn units(value: &Value, scale: u8) -> Result<i128, Error> {
+pub fn units(value: &Value, scale: u8) -> Result<i128, Error> {
     operand(value)?
         .units_at(scale)
         .ok_or_else(|| wrong(format!("the value has more than {scale} decimals, or 38 digits: round it in the query")))
@@ -69,22 +59,4 @@ fn count(items: &Value) -> Result<usize, Error> {
 /// A misspelt name must not count as no rows.
 fn each(items: &Value) -> Result<impl Iterator<Item = Value>, Error> {
     if items.is_undefined() { Err(wrong("there are no such rows: check the name")) } else { as_text(items).try_iter() }
-}
-
-fn fit(value: &Value, width: usize) -> Result<String, Error> {
-    let text = text(value)?;
-    match text.chars().count() {
-        _ if width > u16::MAX.into() => Err(wrong("a field can have at most 65535 characters")),
-        length if length > width => {
-            Err(wrong(format!("the value has {length} characters, but the field is {width} wide")))
-        }
-        _ => Ok(text),
-    }
-}
-
-fn zeros(value: &Value, width: usize) -> Result<String, Error> {
-    match units(value, 0)? {
-        ..0 => Err(wrong("the number is negative: write its sign by itself, and use `abs`")),
-        number => Ok(format!("{:0>width$}", fit(&number.into(), width)?)),
-    }
 }

@@ -7,7 +7,9 @@
 //! | `separators` | for `x12`, all its separators; for `edifact`, the six characters that follow `UNA` | `*:^~`; `:+.? '` |
 //! | `query` | name of the query that `rows` stands for, and whose rows are counted | `rows` |
 //! | `line_ending` | `lf`, `crlf` or `none`, whatever the template was saved with | `lf` |
-//! | `record_length` | every line must have this many characters | not checked |
+//! | `record_length` | every line must have this length | not checked |
+//! | `count` | what `record_length` and the widths of filters count: `characters` or `bytes` | characters; one of several bytes fails the build under `record_length`, and in a padded field outside XML and JSON |
+//! | `column_zone` | the time zone in which date filters read a time that is given in UTC | the destination's |
 //! | `encoding`, `compose`, `replace` | as for `csv` | |
 //!
 //! Rows stream: each loop, count and sum runs its query again, in the build's one snapshot.
@@ -23,6 +25,7 @@ mod edi;
 mod error;
 mod escape;
 mod exact;
+mod fields;
 mod filters;
 mod labels;
 mod lines;
@@ -35,11 +38,12 @@ mod row;
 mod sorting;
 #[cfg(test)]
 mod tests;
+mod zones;
 
 use minijinja::value::Kwargs;
 use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value, context};
-use waybill_guest::table::{Charset, Spelling};
-use waybill_guest::{Builder, Built, Calendar, Declaration, Failure, Job, Output};
+use waybill_guest::table::{Charset, Spelling, Widths};
+use waybill_guest::{Builder, Built, Declaration, Failure, Job, Output};
 
 use crate::escape::Format;
 use crate::labels::{LabeledOutput, Labels};
@@ -47,6 +51,7 @@ use crate::lines::Lines;
 use crate::program::Program;
 use crate::queries::Queries;
 use crate::reference::Reference;
+use crate::zones::Zones;
 
 const TEMPLATE: &str = "template";
 
@@ -54,13 +59,16 @@ struct TemplateBuilder;
 
 impl Builder for TemplateBuilder {
     fn settings() -> Option<Vec<Declaration>> {
-        let mut all = Vec::from(["query", "encoding", "replace", "separators", "reference"].map(Declaration::text));
+        let mut all = Vec::from(
+            ["query", "encoding", "replace", "separators", "reference", "column_zone"].map(Declaration::text),
+        );
         all.extend([
             Declaration::text(TEMPLATE).required(),
             Declaration::choice("format", &Format::NAMES).required(),
             Declaration::choice("line_ending", &["lf", "crlf", "none"]),
             Declaration::choice("compose", &["necessary", "always"]),
             Declaration::number("record_length"),
+            Widths::declared(),
         ]);
         Some(all)
     }
@@ -69,13 +77,14 @@ impl Builder for TemplateBuilder {
         job.reference()?;
         Spelling::read(job, charset(job)?)?;
         Lines::new(job, charset(job)?, &Format::read(job)?, std::io::sink())?;
+        Zones::read(job, "")?;
         compile(&source(job)?).map(drop)
     }
 
     fn build(job: &Job, output: &mut Output<'_>) -> Result<Built, Failure> {
         let (format, source) = (Format::read(job)?, source(job)?);
         let queries = Queries::new(job, Spelling::read(job, charset(job)?)?, &format);
-        let mut environment = environment(format.clone(), job.calendar());
+        let mut environment = environment(job, format.clone(), &source)?;
         let reference = Reference::add(&mut environment);
         let labels = Labels::add(&mut environment);
         let shared = queries.clone();
@@ -140,18 +149,19 @@ fn compile(source: &str) -> Result<Program<'_>, Failure> {
     Program::compile(source).map_err(|error| Failure::Invalid(described(&error)))
 }
 
-fn environment(format: Format, calendar: Calendar) -> Environment<'static> {
+fn environment(job: &Job, format: Format, source: &str) -> Result<Environment<'static>, Failure> {
     let mut environment = Environment::new();
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     environment.set_debug(true);
     environment.set_auto_escape_callback(program::auto_escape);
-    environment.set_formatter(move |output, _, value| Ok(output.write_str(&format.escaped(value)?)?));
     operators::add(&mut environment);
     builtins::add(&mut environment);
     filters::add(&mut environment);
     checks::add(&mut environment);
-    dates::add(&mut environment, calendar);
-    environment
+    fields::add(&mut environment, Widths::read(job, charset(job)?)?, &format);
+    dates::add(&mut environment, job.calendar(), Zones::read(job, source)?);
+    environment.set_formatter(move |output, _, value| Ok(output.write_str(&format.escaped(value)?)?));
+    Ok(environment)
 }
 
 /// True if the fault is the template's, and no row's. An undefined value alone may come from a row, as in `codes[row.country]`.

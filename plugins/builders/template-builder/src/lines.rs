@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use waybill_guest::table::{Charset, Encoder};
+use waybill_guest::table::{Charset, Encoder, Widths};
 use waybill_guest::{Failure, Job};
 
 use crate::edi::{HEAD_CHARACTERS, Separators};
@@ -16,6 +16,7 @@ pub struct Lines<W> {
     encoder: Encoder,
     ending: &'static str,
     record_length: Option<usize>,
+    widths: Widths,
     number: u64,
     length: usize,
     bytes: Vec<u8>,
@@ -31,6 +32,7 @@ impl<W: Write> Lines<W> {
             encoder: charset.encoder(),
             ending: job.one_of("line_ending", &[("lf", "\n"), ("crlf", "\r\n"), ("none", "")])?,
             record_length: job.parsed("record_length")?,
+            widths: Widths::read(job, charset)?,
             number: 1,
             length: 0,
             bytes: Vec::new(),
@@ -60,8 +62,9 @@ impl<W: Write> Lines<W> {
     fn end_line(&mut self) -> io::Result<()> {
         if let Some(wanted) = self.record_length.filter(|wanted| *wanted != self.length) {
             return Err(io::Error::other(format!(
-                "the record has {} characters, but `record_length` is {wanted}",
-                self.length
+                "the record has {} {}, but `record_length` is {wanted}",
+                self.length,
+                self.widths.unit()
             )));
         }
         (self.number, self.length) = (self.number + 1, 0);
@@ -74,7 +77,10 @@ impl<W: Write> Lines<W> {
                 self.end_line()?;
                 self.encode(self.ending)?;
             }
-            self.length += part.chars().count();
+            if self.record_length.is_some() {
+                self.widths.check(part).map_err(io::Error::other)?;
+                self.length += self.widths.of_text(part);
+            }
             self.encode(part)?;
         }
         Ok(())

@@ -5,6 +5,7 @@ use crate::number::Number;
 
 /// `a` to `d` are -12.50, 0.00, 9.00 and 100.00 from a numeric column, and the `amount`s of `rows` in another order.
 /// `u`, `v` and `z` are 9.00, 100.00 and 0.00 from a column without a type, as is each row's `untyped`.
+/// The settings `time-zone` and `local-time` are also given to the job as the host gives them.
 fn rendered(settings: &[(&str, &str)], template: &str) -> Result<String, String> {
     let (numeric, untyped) = (|text| Number::of_column(text, text), |text| Number::or_text(text, text));
     let row = |(amount, code): (&'static str, &str)| {
@@ -16,12 +17,14 @@ fn rendered(settings: &[(&str, &str)], template: &str) -> Result<String, String>
         u => untyped("9.00"), v => untyped("100.00"), z => untyped("0.00"),
         rows => Value::from_iter([("100.00", "9"), ("9.00", "10"), ("-12.50", "9"), ("9.0", "10"), ("0.00", "9")].map(row)),
     };
-    let (job, mut file) = (job(settings), Vec::new());
+    let (mut job, mut file) = (job(settings), Vec::new());
+    job.extra.clone_from(&job.settings);
     let reason = |failure: Failure| failure.reason().to_owned();
     let format = Format::read(&job).map_err(reason)?;
     let mut lines = Lines::new(&job, Charset::Utf8, &format, &mut file).map_err(reason)?;
     let program = compile(template).map_err(reason)?;
-    program.render(&environment(format, job.calendar()), values, &mut lines).map_err(|error| described(&error))?;
+    let environment = environment(&job, format, template).map_err(reason)?;
+    program.render(&environment, values, &mut lines).map_err(|error| described(&error))?;
     lines.finish().map_err(reason)?;
     Ok(String::from_utf8(file).unwrap())
 }
@@ -81,6 +84,110 @@ fn days_and_working_days_are_added() {
         {{ "2026-12-26" is working_day }} {{ "2026-12-25" | add_working_days(0) }} => false 2026-12-25
         "2026-12-26" | add_days(a) fails: whole number
         missing | add_days(1) fails: not a date
+        "#,
+    );
+}
+
+const BERLIN: &[(&str, &str)] =
+    &[("format", "text"), ("time-zone", "Europe/Berlin"), ("local-time", "2026-03-02T09:15:00+01:00")];
+const NEW_YORK: &[(&str, &str)] =
+    &[("format", "text"), ("time-zone", "America/New_York"), ("local-time", "2026-03-02T03:15:00-05:00")];
+
+#[test]
+fn a_time_in_utc_is_read_in_the_destinations_zone_unless_another_is_named() {
+    check(
+        BERLIN,
+        r#"
+        "2027-01-31T23:00:00.250000Z" | date("%Y-%m-%d %H:%M:%S.%3f %s") => 2027-02-01 00:00:00.250 1801436400
+        {{ "2027-07-31 22:00+00" | date("%d %H") }} {{ "2027-01-31T23 00 00.000000Z" | date("%d %H") }} => 01 00 01 00
+        "2027-03-26T23:00:00.000000Z" | add_days(2) => 2027-03-29T00:00:00.000000
+        {{ "2027-01-31T23:00:00Z" is working_day }} {{ "2027-01-31T23:00:00Z" is working_day(zone="UTC") }} => true false
+        "2027-01-31T23:00:00Z" | add_working_days(1) | date("%d") => 02
+        "2027-01-31T23:00:00Z" | add_working_days(1, zone="UTC") | date("%d %H") => 01 23
+        "2027-01-31T23:00:00+01:00" | date("%d %H:%M", zone="Asia/Kolkata") => 01 03:30
+        {{ "2027-01-31T23:00:00-05:00" | date("%d %H") }} {{ "2027-01-31T23:00:00" | date("%d %H") }} => 31 23 31 23
+        {{ "2027-01-31" | date("%d", zone="UTC") }} {{ "9999-12-31T23:59:59Z" | date("%Y%m%d") }} => 31 99991231
+        "9999-06-30T23:59:59Z" | date("%Y%m%d", zone="Europe/Berlin") => 99990630
+        "2027-01-31T23:00:00" | date("%d", zone="UTC") fails: has no offset
+        "2027-01-31T23:00:00Z" | date("%d", zone="Berlin") fails: no time zone "Berlin"
+        "2027-01-31T23:00:00Z" | date("%d", tz="UTC") fails: tz
+        "#,
+    );
+    check(
+        &[BERLIN, &[("column_zone", "UTC")]].concat(),
+        r#"{{ "2027-01-31T23:00:00Z" | date("%d %H") }}Z {{ "2027-02-01T00:00:00+01:00" | date("%d %H") }} => 31 23Z 01 00"#,
+    );
+    check(&[BERLIN, &[("column_zone", "Mars")]].concat(), "1 fails: column_zone");
+    check(
+        &[("format", "text"), ("time-zone", "Europe/Berlin"), ("local-time", "2026-03-02T10:15:00+02:00")],
+        r#""2027-01-31T23:00:00Z" | date("%d") fails: other rules for Europe/Berlin"#,
+    );
+}
+
+#[test]
+fn a_time_that_is_labeled_as_utc_stays_in_utc_or_fails() {
+    let cases = r#"
+        AT | date("%dT%H:%M:%SZ") => 31T23:00:00Z
+        {{ AT | date("%H:%M:%S.000Z") }} {{ AT | date("%H%M+0000") }} {{ AT | date("%H:%M+00:00") }} => 23:00:00.000Z 2300+0000 23:00+00:00
+        {{ AT | date("%H UTC") }} {{ AT | date("%HGMT") }} {{ AT | date("%Y%m%dZ") }} => 23 UTC 23GMT 20270131Z
+        "2027-02-01T00:00:00+01:00" | date("%dT%H:%MZ") => 31T23:00Z
+        {{ AT | date("%H:%M") }}Z fails: zone="UTC" or zone="Europe/Berlin"
+        AT | date("%H:%M") ~ "Z" fails: labels a time as UTC
+        {{ AT | date("%d") }}T{{ AT | date("%H:%MZ") }} fails: labels a time as UTC
+        AT | add_days(1) | date("%H:%MZ") fails: labels a time as UTC
+        <Time zone="UTC">{{ AT | date("%H") }}</Time> fails: labels a time as UTC
+        "createdUtc": {{ AT | date("%H") }} fails: labels a time as UTC
+        DTM*{{ AT | date("%H%M") }}*UT~ fails: labels a time as UTC
+        {{ AT | date("%H") }}?+00:303' fails: labels a time as UTC
+        {{ AT | date("%Y") }} {{ AT | date("%s") }} UTC => 2027 1801436400 UTC
+        {{ AT | date("%H", zone="UTC") }}Z {{ AT | date("%H", zone="Europe/Berlin") }} => 23Z 00
+        {# UTC #}{{ AT | date("%H", zone="UTC") }} OUTCOME A-Z *ZZ* {{ {"Ż": "Z"}["Ż"] }} {{ AT | date("%H GMT+1") }} => 23 OUTCOME A-Z *ZZ* Z 00 GMT+1
+        "#;
+    check(BERLIN, &cases.replace("AT ", r#""2027-01-31T23:00:00Z" "#));
+    check(TEXT, r#"{{ "2027-01-31T23:00:00Z" | date("%H") }}Z => 23Z"#);
+}
+
+#[test]
+fn midnight_in_utc_never_becomes_the_day_before_unless_the_zone_is_named() {
+    check(
+        NEW_YORK,
+        r#"
+        "2027-02-01T00:00:00.000000Z" | date("%d") fails: midnight in UTC
+        "2027-02-01T00:00:00Z" | add_days(1) fails: midnight in UTC
+        "2027-02-01T00:00:00Z" is working_day fails: midnight in UTC
+        "2027-02-01T00:00:00Z" | date("%d", zone="UTC") => 01
+        "2027-02-01T00:00:00Z" | date("%d", zone="America/New_York") => 31
+        "2027-02-01T00:00:00.000001Z" | date("%d") => 31
+        "0001-01-01T00:00:00Z" | date("%Y%m%d") => 00010101
+        "#,
+    );
+    check(&[NEW_YORK, &[("column_zone", "America/New_York")]].concat(), r#""2027-02-01T00:00:00Z" | date("%d") => 31"#);
+    check(BERLIN, r#""2027-02-01T00:00:00Z" | date("%d %H") => 01 01"#);
+}
+
+#[test]
+fn a_padded_field_takes_a_character_of_several_bytes_only_if_the_settings_say_how_to_count() {
+    check(
+        TEXT,
+        r#"
+        "Zoë" | left(4) fails: "count"
+        "Zoë" | right(4) fails: "count"
+        "%-3.3s" | format("Zoë") fails: pad with `left`
+        {{ "Zoë" | fit(3) }} {{ "Zoë" | cut(2) | left(3) }}{{ "%5s" | format("Zoë") }} => Zoë Zo  Zoë
+        "#,
+    );
+    check(&[("format", "text"), ("record_length", "3")], r#""Zoë" fails: "count""#);
+    check(&[("format", "xml")], r#"{{ "Zoë" | left(4) }}. => Zoë ."#);
+    check(
+        &[("format", "text"), ("count", "characters"), ("record_length", "9")],
+        r#"{{ "Zoë" | left(4) }}.{{ "Zoë" | right(4) }} => Zoë . Zoë"#,
+    );
+    check(&[("format", "text"), ("encoding", "latin1")], r#""%9s" | format("Zoë") fails: pad with `left`"#);
+    check(
+        &[("format", "text"), ("count", "bytes"), ("record_length", "9")],
+        r#"
+        {{ "Zoë" | right(5) }}{{ "Zoë" | cut(3) | left(3) }}. =>  ZoëZo .
+        "Zoë" | fit(3) fails: has 4 bytes
         "#,
     );
 }

@@ -14,6 +14,7 @@
 //! | `null` | [`Words`] | the text of a missing value | empty |
 //! | `true`, `false` | [`Words`] | the texts of booleans | `true`, `false` |
 //! | `compose`, `replace` | [`Spelling`] | when accents are composed, and characters to write otherwise | `necessary`, none |
+//! | `count` | [`Widths`] | what the width of a field counts: `characters` or `bytes` | a character for which they differ fails |
 //! | `row_numbers` | [`RowNumbers`] | how the partner counts rows in its answers | `none` |
 //! | `compress` | [`Compression`] | `none` or `gzip` | `none` |
 
@@ -25,6 +26,7 @@ mod file;
 mod numbers;
 mod query;
 mod spelling;
+mod widths;
 mod words;
 
 pub use charset::{Charset, Encoder, Unencodable};
@@ -35,4 +37,5 @@ pub use file::{File, Format, write};
 pub use numbers::RowNumbers;
 pub use query::Query;
 pub use spelling::Spelling;
+pub use widths::Widths;
 pub use words::Words;
