@@ -98,3 +98,18 @@ fn the_payment_examples_refuse_what_every_bank_refuses() -> anyhow::Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn a_sepa_payment_outside_the_eea_is_invalid_without_the_payers_address() -> anyhow::Result<()> {
+    let mut installation = Installation::new()?;
+    let cache = repository().join("target/cache/waybill/compiled");
+    installation.environment.push(("WAYBILL_PLUGIN_CACHE", cache.display().to_string()));
+    installation.ok(&format!("cp -r {}/plugins/bundles/sepa .", repository().display()));
+    let test = "waybill plugin test sepa --fault plain --bless";
+    installation.ok(&format!("sed -i 's/\"Hamburg\"/\"\"/' sepa/*.j2; {test}"));
+    installation.ok("sed -i s/DE02120300000000202051/CH9300762011623852957/ sepa/tests/rows/payments.csv");
+    let tested = installation.run(test);
+    assert!(tested.code != Some(0) && tested.said.contains("outside the EEA"), "{}", tested.said);
+    installation.ok(&format!("sed -i 's/\"town\": \"\"/\"town\": \"Ulm\"/' sepa/*.j2; {test}"));
+    Ok(())
+}
