@@ -270,7 +270,8 @@ async fn each_example_names_what_it_needs_and_delivers_with_the_senders_own_deta
     let sender = r#"--option 'sender=B "&" {{ B }}' --option sender_id=9876543210 --option bank=FIRST --option routing=011401533"#;
     add("us", "nacha", &format!("{sender} --sql \"SELECT {columns}\"")).says(4, &["lacks account"]);
     add("us", "nacha", &format!("{sender} --option 'returns=*.ret' --sql \"SELECT {columns}, '42' AS account\""))
-        .says(0, &["require PAYROLL", "UTC", "no --time-zone", "each row once, by id"]);
+        .says(0, &["require PAYROLL", "each row once, by id"]);
+    assert!(installation.read("partners/us/destinations.toml")?.contains("time_zone = \"America/New_York\""));
     let manifest = installation.read("partners/us/partner.toml")?;
     assert!(manifest.contains("name = \"*.ret\"\nbuiltin = \"nacha\""), "{manifest}");
     assert!(manifest.contains("company_id = \"9876543210\""), "{manifest}");

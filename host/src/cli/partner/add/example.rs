@@ -28,6 +28,8 @@ pub(super) struct Example {
     pub columns: &'static [(&'static str, &'static str)],
     /// Set if the rows are payments.
     pub currency: Option<&'static str>,
+    /// The zone of the bank's days, which applies unless another is given.
+    pub time_zone: Option<&'static str>,
     /// The template's file name, and its text.
     template: (&'static str, &'static str),
     /// The same for the days on which the bank is closed.
@@ -75,9 +77,8 @@ const ADDRESS: Optional = Optional {
     ],
     needed: 2,
     assumed: "",
-    warning: "The files do not have your address, because no --option town=… was given. A payment to or from a country \
-              outside the EEA, such as Switzerland or the UK, needs it. Unless your bank adds it, fill in `office` in \
-              pain.001.xml.j2.",
+    warning: "Payments to a country outside the EEA, such as Switzerland or the UK, will be invalid, because no \
+              --option town=… was given. To send them, fill in your address as `office` in pain.001.xml.j2.",
 };
 
 const DESCRIPTION: Optional = Optional {
@@ -96,9 +97,6 @@ const DESCRIPTION: Optional = Optional {
 const INTERCHANGE_ID: Form =
     Form::Pattern("[A-Z0-9]{2,15}", "an interchange id has 2 to 15 capital letters and digits");
 
-const NO_ZONE: &str = "Dates are in UTC, because no --time-zone was given, so payments can be dated a banking day early \
-                       or late. Set `time_zone` in destinations.toml to your bank's zone.";
-
 pub(super) static EXAMPLES: [Example; 3] = [
     Example {
         name: "sepa",
@@ -111,6 +109,7 @@ pub(super) static EXAMPLES: [Example; 3] = [
             ("purpose", "what the payee reads, or NULL"),
         ],
         currency: Some("EUR"),
+        time_zone: Some("Europe/Berlin"),
         template: ("pain.001.xml.j2", bundled!("sepa/pain.001.xml.j2")),
         calendar: Some(("days-off.txt", bundled!("sepa/days-off.txt"))),
         options: &[("format", "xml"), ("encoding", "us-ascii")],
@@ -157,6 +156,7 @@ pub(super) static EXAMPLES: [Example; 3] = [
             ("amount", "in dollars"),
         ],
         currency: Some("USD"),
+        time_zone: Some("America/New_York"),
         template: ("ach.txt.j2", bundled!("nacha/ach.txt.j2")),
         calendar: Some(("days-off.csv", bundled!("nacha/days-off.csv"))),
         options: &[("format", "text"), ("encoding", "us-ascii"), ("record_length", "94")],
@@ -196,6 +196,7 @@ pub(super) static EXAMPLES: [Example; 3] = [
         file_name: "INV-{date}-{serial:6}.edi",
         columns: &[("sku", "the item's number"), ("quantity", "how many are available")],
         currency: None,
+        time_zone: None,
         template: ("846.edi.j2", bundled!("x12/846.edi.j2")),
         calendar: None,
         options: &[("format", "x12"), ("encoding", "us-ascii")],
@@ -243,10 +244,8 @@ impl Example {
     }
 
     /// Says what was assumed, and may be wrong for a real bank.
-    pub fn warnings(&self, options: &[(String, String)], has_zone: bool) -> Vec<&'static str> {
-        let left_out = self.optional.iter().filter(|optional| !optional.is_given(options));
-        let zone = (self.calendar.is_some() && !has_zone).then_some(NO_ZONE);
-        left_out.map(|optional| optional.warning).chain(zone).collect()
+    pub fn warning(&self, options: &[(String, String)]) -> Option<&'static str> {
+        self.optional.as_ref().filter(|optional| !optional.is_given(options)).map(|optional| optional.warning)
     }
 
     /// Says which columns the query must return.

@@ -339,6 +339,7 @@ impl Interview<'_> {
         draft.schedule.complete(
             draft.query.as_ref().map(|_| parameters.iter().map(String::as_str).collect()),
             &name,
+            draft.file.example().and_then(|example| example.time_zone),
             self.prompt,
         )?;
         if self.draft.schedule.is_set() {

@@ -144,10 +144,8 @@ impl Add {
             "checked": findings.is_some(), "findings": findings.as_deref().unwrap_or_default(),
             "public_key": draft.new_key.as_ref().map(|key| &key.public),
         });
-        if let Some(example) = draft.file.example() {
-            for warning in example.warnings(&draft.file.options, draft.schedule.time_zone.is_some()) {
-                output.notice(&format!("Warning: {warning}"));
-            }
+        if let Some(warning) = draft.file.example().and_then(|example| example.warning(&draft.file.options)) {
+            output.notice(&format!("Warning: {warning}"));
         }
         output.answer(&document, || added(&draft, &bundle, config, embedded, findings.is_some()))?;
         if config.signatures.is_some() {

@@ -23,7 +23,7 @@ pub(super) struct ScheduleOptions {
     schedule: Option<String>,
     /// The zone of the schedule, of the dates in names, and of the query, such as Europe/Berlin.
     ///
-    /// Without it, schedules and names use UTC.
+    /// Without it, the example sepa uses Berlin's zone, nacha New York's, and all else UTC.
     #[arg(long, value_name = "ZONE", value_parser = zone)]
     pub time_zone: Option<String>,
     /// The value that the schedule gives a parameter of the query. Repeat for several.
@@ -36,11 +36,12 @@ impl ScheduleOptions {
         self.schedule.is_some()
     }
 
-    /// `parameters` are those of the query and the file's name, if there is a query.
+    /// `parameters` are those of the query and the file's name, if there is a query. `usual_zone` is the example's.
     pub fn complete(
         &mut self,
         parameters: Option<BTreeSet<&str>>,
         file_name: &str,
+        usual_zone: Option<&str>,
         prompt: Prompt,
     ) -> anyhow::Result<()> {
         if let Some(parameters) = parameters {
@@ -65,10 +66,14 @@ impl ScheduleOptions {
         if self.is_set() || ["{date", "{time"].iter().any(|time| file_name.contains(time)) {
             prompt.fill(
                 &mut self.time_zone,
-                "Which time zone should dates and times use? (such as Europe/Berlin) [UTC]",
+                &format!(
+                    "Which time zone should dates and times use? (such as Europe/Berlin) [{}]",
+                    usual_zone.unwrap_or("UTC")
+                ),
                 zone,
             )?;
         }
+        self.time_zone = self.time_zone.take().or_else(|| usual_zone.map(str::to_owned));
         Ok(())
     }
 
