@@ -115,8 +115,13 @@ fn status_suffix(code: Option<u32>) -> String {
     code.map_or_else(String::new, |code| format!(" with status {code}"))
 }
 
+/// The phrase that says that a directory has left its mount. Such a message has its own advice.
+pub const NOT_MOUNTED: &str = "is no longer mounted";
+
 fn not_reached(why: &str) -> String {
-    if why.contains(crate::transport::asked_wait::ASKED_TO_WAIT) {
+    if why.contains(NOT_MOUNTED) {
+        format!("cannot be reached: {why}")
+    } else if why.contains(crate::transport::asked_wait::ASKED_TO_WAIT) {
         format!("is not being contacted for now: {why}")
     } else {
         format!("cannot be reached: {why}; check the address in destinations.toml and the network")

@@ -85,6 +85,11 @@ impl Session {
         self.transport.server()
     }
 
+    /// For a directory of this machine, where its file system is mounted.
+    pub fn mount_point(&self) -> Option<&std::path::Path> {
+        self.transport.mount_point()
+    }
+
     pub fn capabilities(&self) -> Capabilities {
         self.transport.capabilities()
     }

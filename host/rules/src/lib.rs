@@ -18,6 +18,7 @@ pub mod file_set;
 pub mod ids;
 pub mod job;
 pub mod keeping;
+pub mod mounts;
 pub mod name_values;
 pub mod pieces;
 // A new bundle gets a copy of the plugins' library, which therefore cannot depend on a crate of the host.

@@ -93,7 +93,9 @@ impl Assembly<'_> {
         Box::pin(store::register_journal(&pool)).await?;
         self.duties.every("journal_keeper", 2 * POLL, pool.clone(), |pool| Box::pin(store::register_journal(pool)));
         let idle = Duration::from_secs(settings.session_idle_seconds);
-        let sessions = SessionCache::with_logins(SessionLimits::default(), idle, logins::across_hosts(&pool));
+        let logins = logins::across_hosts(&pool).checking(Arc::new(upkeep::RecordedMounts(pool.clone())));
+        let sessions = SessionCache::with_logins(SessionLimits::default(), idle, logins);
+        self.mount_recorder(&pool);
         let spool = Spool::open(&data.join("spool"))?;
         let fetcher = AnswerFetcher {
             memories: waybill_answers::FolderMemories::default(),
@@ -145,6 +147,7 @@ impl Assembly<'_> {
         let (config, seconds) = (self.config, Duration::from_secs);
         self.drains().await?;
         let pool = self.open(Role::Recovery, 4).await?;
+        self.mount_recorder(&pool);
         let inspector = upkeep::Inspector::new(self.registry.clone(), SessionLimits::default())
             .beside_workers(seconds(config.worker.session_idle_seconds), logins::across_hosts(&pool));
         let first_wait = seconds(config.reconciler.first_wait_seconds);
@@ -188,6 +191,13 @@ impl Assembly<'_> {
             self.duties.every("stream_keeper", seconds(2), keeper, |duty| Box::pin(duty.run_once()));
         }
         Ok(())
+    }
+
+    /// Both the worker and the later checks open directories, and they may run on different machines.
+    fn mount_recorder(&mut self, pool: &Pool) {
+        let recorder = upkeep::MountRecorder::new(pool.clone(), self.registry.clone(), self.stop.clone());
+        let every = Duration::from_secs(self.config.watcher.every_seconds.into());
+        self.duties.every("mount_recorder", every, recorder, |duty| Box::pin(duty.run_once()));
     }
 
     /// Adds the watcher and the host's self-check. The outbox drains must have been added before.

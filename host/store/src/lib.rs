@@ -99,7 +99,7 @@ pub use destinations::take_probe::take_probe;
 pub use destinations::upsert_destination::{
     JoinOutcome, JoinedDestination, PresentedVersion, differing_digests, upsert_destinations,
 };
-pub use destinations::{calendars, in_force, obstacles, query_checks, signed_bundles, versions};
+pub use destinations::{calendars, in_force, mounts, obstacles, query_checks, signed_bundles, versions};
 pub use history::answer_to::answer_to;
 pub use history::attempt_on_record::attempt_on_record;
 pub use history::events_of::{

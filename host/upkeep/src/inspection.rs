@@ -261,11 +261,14 @@ impl Inspector {
             idle: self.session_idle,
         };
         let opening = async {
-            if shared {
-                return self.sessions.checkout(destination.id, &destination.account()).await;
-            }
-            self.sessions.close_destination(destination.id).await;
-            self.logins.connect(destination.id, &destination.account(), &self.limits).await
+            let account = destination.account();
+            let opened = if shared {
+                self.sessions.checkout(destination.id, &account).await
+            } else {
+                self.sessions.close_destination(destination.id).await;
+                self.logins.connect(destination.id, &account, &self.limits).await
+            };
+            crate::mounts::check_mount(pool, destination.id, &account, opened).await
         };
         let session = match tokio::time::timeout(CONNECT_TIMEOUT, opening).await {
             Ok(Ok(session)) => session.for_delivery(&attempt.job.delivery_key),

@@ -98,6 +98,7 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("export_attempt_events", BUT_DISPATCHER, ""),
     ("destinations", BUT_DISPATCHER, ""),
     ("destination_checks", BUT_DISPATCHER, ""),
+    ("directory_mounts", BUT_DISPATCHER, ""),
     ("retirements", BUT_DISPATCHER, ""),
     ("final_names", BUT_DISPATCHER, ""),
     ("final_name_uses", BUT_DISPATCHER, ""),
@@ -164,6 +165,11 @@ const INSERT: &[(&str, &[Role], &str)] = &[
         "id tenant_id name partner revision manifest contract rules digests endpoint updated_at tenant_name",
     ),
     ("destination_checks", &[Api, Worker], "id tenant_id destination_id requested_by"),
+    (
+        "directory_mounts",
+        &[Api, Worker, Recovery, Reconciler, Corrector],
+        "destination_id machine path mount_point is_missing",
+    ),
     ("final_names", &[Worker], "endpoint directory folded_name tenant_id delivery_key job_id reused held_since"),
     ("final_name_uses", &[Worker], "job_id endpoint directory folded_name sha256"),
     ("looks", &[Api, Worker, Recovery, Reconciler, Corrector], "job_id attempt_id purpose next_at until"),
@@ -188,6 +194,7 @@ const INSERT: &[(&str, &[Role], &str)] = &[
 
 const UPDATE: &[(&str, &[Role], &str)] = &[
     ("answers", &[Worker], "text_upload_id"),
+    ("directory_mounts", &[Api, Worker, Recovery, Reconciler, Corrector], "path mount_point is_missing"),
     ("answer_folders", &[Worker], "listed_at problem problem_since token expires_at due_at"),
     ("uploads", &[Api, Worker, Corrector], "chunks bytes sha256 review_at"),
     ("uploads", &[Api], "name folded_name named_at"),
@@ -254,6 +261,7 @@ const UPDATE: &[(&str, &[Role], &str)] = &[
 const DELETE: &[(&str, &[Role])] = &[
     ("wakeups", &[Worker, Dispatcher]),
     ("idempotency_keys", &[Api]),
+    ("directory_mounts", &[Api]),
     ("hosts", &[Api, Worker, Recovery]),
     ("worker_requests", &[Api, Worker]),
     ("session_slots", &[Worker, Recovery, Reconciler]),

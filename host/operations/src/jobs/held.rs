@@ -2,7 +2,7 @@
 //! closes the job as delivered.
 
 use waybill_bundle::Manifest;
-use waybill_remote::{RemoteError, Session, SessionLimits};
+use waybill_remote::{RemoteError, Session};
 use waybill_rules::api::{ApiTerms, PartnerRoute};
 use waybill_rules::ids::{AttemptId, JobId, TenantId};
 use waybill_rules::job::contract::Acknowledgment;
@@ -92,8 +92,9 @@ pub async fn search_for_job_in_recovery_mode(
     let conditions = store::job_conditions(pool, job.id).await?;
     let is_only_user = conditions.resends.is_none() && !manifest.contract.names_reused;
     let account = bundles.connectable(destination, manifest).await?.account();
-    let session =
-        Session::open(&account, &SessionLimits::default()).await.map_err(|error| failed(error.to_string()))?;
+    let session = waybill_upkeep::open_mounted(pool, destination.id, &account)
+        .await
+        .map_err(|error| failed(error.to_string()))?;
     let key = partner_key(&job.delivery_key);
     let session = session.for_delivery(key);
     let found = match (conditions.fixed_file(), manifest.api()) {

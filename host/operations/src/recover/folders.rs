@@ -6,7 +6,6 @@ use std::time::Duration;
 use futures::{FutureExt as _, StreamExt as _};
 use waybill_bundle::Manifest;
 use waybill_plugin::Destination;
-use waybill_remote::{Session, SessionLimits};
 use waybill_rules::job::names::{NamePattern, Parts};
 use waybill_store::recover::ListedFile;
 use waybill_store::{self as store, Pool};
@@ -32,7 +31,7 @@ pub(super) async fn read(pool: &Pool, bundles: &Bundles) -> Result<(Vec<ListedFi
                 Some(manifest) if manifest.api().is_some() => {}
                 Some(manifest) if !halted.contains(&destination.id) => {
                     listings.push(
-                        list(manifest, destination)
+                        list(pool, manifest, destination)
                             .map(move |listed| listed.map_err(|why| format!("{name}: {why}")))
                             .boxed(),
                     );
@@ -51,7 +50,7 @@ pub(super) async fn read(pool: &Pool, bundles: &Bundles) -> Result<(Vec<ListedFi
     Ok((files, unread))
 }
 
-async fn list(manifest: &Manifest, destination: &Destination) -> Result<Vec<ListedFile>, String> {
+async fn list(pool: &Pool, manifest: &Manifest, destination: &Destination) -> Result<Vec<ListedFile>, String> {
     let of_any_job = manifest.names.final_name.to_string().replace("{key}", "*").replace("{attempt}", "*");
     let pattern = NamePattern::parse(&of_any_job).map_err(|error| error.to_string())?;
     let folder = pattern.folder(Parts::default()).to_string();
@@ -59,7 +58,7 @@ async fn list(manifest: &Manifest, destination: &Destination) -> Result<Vec<List
         return Err("its files go to many folders".to_owned());
     }
     let listing = async {
-        let session = Session::open(&destination.account(), &SessionLimits::default())
+        let session = waybill_upkeep::open_mounted(pool, destination.id, &destination.account())
             .await
             .map_err(|error| error.to_string())?;
         let listed = session.list(&folder, "", MOST_FILES, move |name| pattern.matches(name, Parts::default())).await;

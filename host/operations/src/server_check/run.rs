@@ -67,7 +67,9 @@ pub async fn check(
         )
     };
     let _slot = store::SessionSlot::wait(pool, destination.id, Duration::from_mins(1)).await?.ok_or_else(busy)?;
-    let (reached, described) = tokio::join!(reach(destination, manifest), destination.examine_queries(QUERY_WITHIN));
+    let account = destination.account();
+    let reaching = reach(destination, manifest, waybill_upkeep::open_mounted(pool, destination.id, &account));
+    let (reached, described) = tokio::join!(reaching, destination.examine_queries(QUERY_WITHIN));
     if crate::query_checker::fault_of(destination, &described).is_none() {
         store::query_checks::note(pool, destination.id, &destination.version().digest, None).await?;
     }
@@ -99,7 +101,9 @@ pub async fn check(
 
 /// Checks only the server of a destination that no host knows yet.
 pub async fn check_unrecorded(destination: &Destination, manifest: &Manifest) -> CheckReport {
-    report(destination, manifest, reach(destination, manifest).await, Vec::new(), false, None)
+    let (account, limits) = (destination.account(), SessionLimits::default());
+    let reached = reach(destination, manifest, remote::Session::open(&account, &limits)).await;
+    report(destination, manifest, reached, Vec::new(), false, None)
 }
 
 /// How far a check came.
@@ -121,12 +125,16 @@ enum Reached {
 }
 
 /// Logs in, observes the folders, and tests the server on scratch files.
-async fn reach(destination: &Destination, manifest: &Manifest) -> Reached {
+async fn reach(
+    destination: &Destination,
+    manifest: &Manifest,
+    login: impl Future<Output = Result<remote::Session, remote::ConnectError>>,
+) -> Reached {
     let scratch = match scratch(manifest, destination) {
         Ok(scratch) => scratch,
         Err(error) => return Reached::Nothing { problem: error.to_string(), again: false },
     };
-    let session = match waybill_remote::Session::open(&destination.account(), &SessionLimits::default()).await {
+    let session = match login.await {
         Ok(session) => session,
         Err(error) => {
             return Reached::Nothing { problem: error.to_string(), again: !error.needs_attention() };

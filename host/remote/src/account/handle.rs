@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use toml::Spanned;
@@ -58,6 +58,11 @@ impl Account {
 
     pub fn facts(&self) -> &AccountFacts {
         &self.facts
+    }
+
+    /// The path, if the account is a directory of this machine.
+    pub fn local_directory(&self) -> Option<PathBuf> {
+        self.connector.local_directory()
     }
 
     /// For how much longer its server has asked this process to send nothing.

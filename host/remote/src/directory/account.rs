@@ -60,6 +60,10 @@ impl Connector for DirectoryEndpoint {
         Ok(Arc::new(Session::open(self, limits).await?))
     }
 
+    fn local_directory(&self) -> Option<PathBuf> {
+        Some(self.path.clone())
+    }
+
     fn as_endpoint(&self) -> Option<(Endpoint, Access)> {
         Some((Endpoint::Directory(self.clone()), Access::default()))
     }

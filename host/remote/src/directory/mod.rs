@@ -2,6 +2,7 @@
 //!
 //! `root` finds a name's folder without ever leaving the directory. `errno` classifies failed system calls. `limiter`
 //! bounds how many calls run at once. `session` makes single requests, and `content` writes and reads files.
+//! `mount` finds the mount on which the directory is.
 //!
 //! Promised on a POSIX file system (ext4, XFS, Btrfs, ZFS, tmpfs):
 //! - A hard link and an exclusive create refuse an existing name, whoever else writes there. So does a rename, in one
@@ -30,5 +31,6 @@ pub(crate) mod account;
 mod content;
 mod errno;
 mod limiter;
+pub(crate) mod mount;
 mod root;
 mod session;

@@ -23,6 +23,8 @@ pub(super) struct RootDirectory {
     directory: OwnedFd,
     /// The device and inode that the path led to when it was opened.
     identity: (u64, u64),
+    /// Where its file system is mounted.
+    mount_point: PathBuf,
     /// A file that exists only while the right share is mounted, on the directory itself or on a folder below it.
     marker: Option<String>,
 }
@@ -43,7 +45,12 @@ impl RootDirectory {
         let path = std::fs::canonicalize(path)?;
         let directory = openat(CWD, &path, ENTER, Mode::empty())?;
         let found = fstat(&directory)?;
-        Ok(Self { path, directory, identity: (found.st_dev, found.st_ino), marker })
+        let mount_point = super::mount::of_folder(&directory)?;
+        Ok(Self { path, directory, identity: (found.st_dev, found.st_ino), mount_point, marker })
+    }
+
+    pub(super) fn mount_point(&self) -> &Path {
+        &self.mount_point
     }
 
     pub(super) fn path(&self) -> &Path {

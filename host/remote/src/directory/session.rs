@@ -46,6 +46,10 @@ impl Transport for Session {
         Capabilities { is_local: true, ..Capabilities::FOLDERS }
     }
 
+    fn mount_point(&self) -> Option<&Path> {
+        Some(self.inner.root().mount_point())
+    }
+
     async fn ping(&self) -> Result<(), RemoteError> {
         self.request_blocking("a check of the directory", |_| Ok(())).await
     }

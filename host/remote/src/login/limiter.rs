@@ -34,11 +34,23 @@ pub trait LoginTurn: Send {
     fn end(self: Box<Self>, failure: Option<ConnectError>) -> BoxFuture<'static, ()>;
 }
 
+/// Knows on which mount a destination's directory belongs.
+pub trait MountCheck: Send + Sync {
+    /// Returns the result of opening a session, or says that the directory is unreachable because it has left its mount.
+    fn check<'a>(
+        &'a self,
+        destination: Uuid,
+        account: &'a Account,
+        opened: Result<Session, ConnectError>,
+    ) -> BoxFuture<'a, Result<Session, ConnectError>>;
+}
+
 /// Opens sessions, one login at a time for each account. Clones share their state.
 #[derive(Clone, Default)]
 pub struct LoginLimiter {
     /// The lock that is shared with other hosts. Without it, logins are limited within this process only.
     turns: Option<Arc<dyn LoginTurns>>,
+    mounts: Option<Arc<dyn MountCheck>>,
     /// The latest login to each account, by user and server. Its lock is held during a login.
     latest: Arc<Mutex<HashMap<String, LatestLogin>>>,
 }
@@ -57,6 +69,12 @@ impl LoginLimiter {
         Self { turns: Some(turns), ..Self::default() }
     }
 
+    /// The same limiter, which also refuses a directory that has left its mount.
+    #[must_use]
+    pub fn checking(self, mounts: Arc<dyn MountCheck>) -> Self {
+        Self { mounts: Some(mounts), ..self }
+    }
+
     /// Opens a new session for a destination.
     pub async fn connect(
         &self,
@@ -65,7 +83,13 @@ impl LoginLimiter {
         limits: &SessionLimits,
     ) -> Result<Session, ConnectError> {
         // Directories and buckets have no account that failures could lock.
-        let Some(login) = &account.facts().login else { return Session::open(account, limits).await };
+        let Some(login) = &account.facts().login else {
+            let opened = Session::open(account, limits).await;
+            return match &self.mounts {
+                Some(mounts) => mounts.check(destination, account, opened).await,
+                None => opened,
+            };
+        };
         let waiting_since = Instant::now();
         let latest = {
             let mut all = self.latest.lock().unwrap_or_else(PoisonError::into_inner);

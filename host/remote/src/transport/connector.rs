@@ -52,6 +52,11 @@ pub(crate) trait Connector: Comparable + std::fmt::Debug + Send + Sync {
         None
     }
 
+    /// The path, if the account is a directory of this machine.
+    fn local_directory(&self) -> Option<PathBuf> {
+        None
+    }
+
     /// The account as an [`Endpoint`], which only the first three transports have.
     fn as_endpoint(&self) -> Option<(Endpoint, Access)> {
         None

@@ -62,6 +62,11 @@ pub(crate) trait Transport: Lifecycle {
         wanted: NameFilter,
     ) -> Result<Vec<Entry>, RemoteError>;
 
+    /// For a directory of this machine, where its file system is mounted.
+    fn mount_point(&self) -> Option<&std::path::Path> {
+        None
+    }
+
     /// Where an API's request to wait is noted.
     fn asked_wait(&self) -> Option<&super::asked_wait::AskedWait> {
         None

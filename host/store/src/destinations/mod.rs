@@ -15,6 +15,7 @@ pub mod latest_check;
 pub mod list_tenants;
 pub mod login_locks;
 pub mod mark_attention;
+pub mod mounts;
 pub mod obstacles;
 pub mod pause_destination;
 pub mod query_checks;

@@ -12,6 +12,7 @@ mod imports;
 mod key_changes;
 mod logins;
 mod many_destinations;
+mod mounts;
 mod old_servers;
 mod ordinary_apis;
 mod outages;
