@@ -46,7 +46,8 @@ pub struct Resume {
     /// Confirms that the ledger contains every row that was sent or written off.
     #[serde(default)]
     pub rows_complete: bool,
-    /// Resume without the check, or although the ledger lacks the rows of a delivery that is known to have arrived.
+    /// Resume without the check, or although a directory has left its mount, or the ledger lacks the rows of a delivery
+    /// that is known to have arrived.
     #[serde(default)]
     pub anyway: bool,
     /// After a restore: the last run whose file may have reached the partner.
@@ -84,7 +85,13 @@ impl Operation for Resume {
         let mut waits = waits(context, id, &around, self.answer == Some(YesOrNo::No)).await?;
         waits.can_be_checked &= !self.anyway;
         let mut execution = Execution::begin(verbs::resume(&waits, statement), self.confirm.as_deref(), self.dry_run)?;
+        // A plain resume is also how people retry, so it must not accept an empty mount point.
+        let accepts_move = self.anyway && matches!(statement, Statement::Fixed { .. });
+        let left = if accepts_move { store::mounts::missing(pool, id).await? } else { Vec::new() };
+        let moved = (!left.is_empty())
+            .then(|| format!("Files go to the directory as it is now, without the mount on {}.", left.join(" or ")));
         if self.dry_run {
+            execution.lines.extend(moved);
             execution.lines.extend((!execution.about.plan.sent.is_empty()).then(|| KEEP_LEDGER.to_owned()));
             if matches!(statement, Statement::Fixed { .. }) {
                 for wait in Box::pin(still_waits_for(context, id, &around)).await? {
@@ -97,6 +104,10 @@ impl Operation for Resume {
         // What has happened to a single destination is told by its steps.
         if execution.about.plan.sent.is_empty() && execution.steps().iter().all(|step| step.subject == id) {
             execution.lines.clear();
+        }
+        if let Some(moved) = moved {
+            store::mounts::forget(pool, id, &left).await?;
+            execution.lines.push(moved);
         }
         let mut sentence = String::new();
         for step in execution.steps() {

@@ -43,8 +43,8 @@ struct Statement {
     /// Confirm that the ledger includes every row that was sent. Needed after a restore or a change of `row_key`.
     #[arg(long, group = "one")]
     rows_complete: bool,
-    /// Resume without the check, or even though the ledger is missing the rows of a delivery that is known to have
-    /// arrived.
+    /// Resume without the check, or even though a directory has left its mount, or the ledger is missing the rows of a
+    /// delivery that is known to have arrived.
     #[arg(long, conflicts_with = "runs")]
     anyway: bool,
     /// After a restore: the last run whose file may have reached the partner. Waybill then catches up on later runs.
