@@ -118,6 +118,8 @@ pub struct CheckedBundle {
     /// Each of these would make a host refuse it, or one of its destinations.
     pub faults: Vec<String>,
     pub warnings: Vec<String>,
+    /// The defaults that have changed in this version and may affect it.
+    pub changed_defaults: Vec<String>,
 }
 
 /// Loads every bundle as a host does, which reads no secret. Plugins are compiled into the directory `compiled`.
@@ -128,20 +130,21 @@ pub async fn bundles(partners: &Path, config: &Config, compiled: PathBuf) -> Res
     let (mut checked, mut holders) = (Vec::new(), HashMap::new());
     for mut one in examined {
         let mut faults: Vec<_> = one.problems.iter().map(ToString::to_string).collect();
-        let mut warnings = Vec::new();
+        let (mut warnings, mut changed_defaults) = (Vec::new(), Vec::new());
         if faults.is_empty() {
             match plugins.load_one(&partners.join(&one.bundle)).await {
                 Ok(bundle) => {
                     one.take_refusals(&bundle);
                     warnings = bundle.warnings();
                     warnings.extend(bundle.destinations.iter().flat_map(|one| one.schedule_warnings(now)));
+                    changed_defaults = crate::changed_defaults::of_bundle(&bundle);
                 }
                 Err(refused) => faults.push(refused.fault.to_string()),
             }
             faults.extend(taken_names(&one, &mut holders));
         }
         faults.extend(one.refused.iter().map(ToString::to_string));
-        checked.push(CheckedBundle { bundle: one.bundle, faults, warnings });
+        checked.push(CheckedBundle { bundle: one.bundle, faults, warnings, changed_defaults });
     }
     Ok(checked)
 }

@@ -2,6 +2,7 @@
 
 pub mod app;
 mod assembly;
+mod changed_defaults;
 mod changes;
 mod channels;
 pub mod check;

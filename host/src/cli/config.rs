@@ -136,9 +136,10 @@ impl Report {
         let mut lines: Vec<_> = self.faults.iter().map(|fault| format!("error: {fault}")).collect();
         lines.extend(self.warnings.iter().map(|warning| format!("warning: {warning}")));
         let mut count = self.faults.len();
-        for CheckedBundle { bundle, faults, warnings } in self.bundles.iter().flatten() {
+        for CheckedBundle { bundle, faults, warnings, changed_defaults } in self.bundles.iter().flatten() {
             lines.extend(faults.iter().map(|fault| format!("error: bundle {bundle}: {fault}")));
             lines.extend(warnings.iter().map(|warning| format!("warning: bundle {bundle}: {warning}")));
+            lines.extend(changed_defaults.iter().map(|note| format!("changed in 0.8.0: bundle {bundle}: {note}")));
             count += faults.len();
         }
         let found = if count == 0 { "no errors".to_owned() } else { counted(count as u64, "error") };

@@ -178,6 +178,10 @@ async fn migrated(database: &Database, version: &str, first_migration: &str) -> 
     let mut compared = 0;
     for table in dump.split("\nCOPY ").skip(1) {
         let (columns, rows) = table.split_once(" FROM stdin;\n").unwrap();
+        // This table describes the functions of the release, which a migration replaces.
+        if columns.starts_with("public.applied_definitions ") {
+            continue;
+        }
         let now = installation.ok(&format!("psql $DB -c 'COPY {columns} TO stdout'")).stdout;
         for row in rows.lines().take_while(|row| *row != "\\.") {
             assert!(now.lines().any(|line| line == row), "{columns} lost {row}");

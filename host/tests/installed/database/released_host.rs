@@ -2,7 +2,7 @@
 
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::sftp_server::{Action, When};
-use waybill_tests::{Database, Installation, Process, SftpPartner, extra_tool, wait};
+use waybill_tests::{Database, Installation, Process, SftpPartner, extra_tool, repository, wait};
 
 use super::recoveries::recover;
 use crate::rows::{add, ids, with_payments};
@@ -106,5 +106,48 @@ async fn the_journal_of_the_old_host_restores_the_file_and_rows_that_the_backup_
     add(&acme, 5);
     acme.delivered("next").await?;
     assert_eq!((acme.publishes("forgotten"), ids(&acme, "next")), (1, vec![5]));
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "make upgrade-check builds the released program"]
+async fn the_released_bundles_deliver_only_their_new_rows_after_the_upgrade() -> anyhow::Result<()> {
+    const BUNDLES: [&str; 6] = ["bills", "dues", "halves", "orders", "pay", "prices"];
+    let database = Database::empty("UTF8").await?;
+    let installation = Installation::on(&database)?;
+    let add_rows = |id: u32| format!("psql $DB -c \"INSERT INTO source.dues VALUES ({id})\"");
+    installation.ok(&format!(
+        r#"{} migrate --admin-url $DB
+        psql $DB -c "CREATE SCHEMA source; CREATE VIEW source.bills AS SELECT 1 AS id, 'B1' AS number, 1.5 AS amount,
+            timestamptz '2020-01-01' AS at, 'open' AS state;
+            CREATE TABLE source.dues (id int, amount numeric DEFAULT 1, name text DEFAULT 'Ann', at timestamptz DEFAULT now())"
+        {}
+        mkdir out; cp -r {}/tests/released/bundles-0.7.0 partners
+        sed -i -E "s,/partner/out,$PWD/out,; s/^url = .*/url_env = 'DB'/; s/FROM (dues|bills)/FROM source.\1/" partners/*/destinations.toml"#,
+        released(),
+        add_rows(1),
+        repository().display()
+    ));
+    let deliver = async |program: &str, round: &str| {
+        let host = installation.start(&format!("exec {program} serve"))?;
+        for bundle in BUNDLES {
+            host.logs(&format!("the bundle is served bundle=\"{bundle}\"")).await?;
+            let create = format!("{program} job create --destination {bundle} --key {round}-{bundle} --as me --wait");
+            installation.run(&create).omits(&["Failed"]);
+        }
+        anyhow::Ok(host)
+    };
+    let versions = || installation.ok("psql $DB -Atc 'SELECT digest FROM destination_versions ORDER BY 1'").stdout;
+    deliver(&released(), "old").await?.stop();
+    let before = versions();
+
+    installation.ok(&format!("waybill migrate --admin-url $DB; {}", add_rows(2)));
+    installation.run("waybill config check").says(0, &["bundle bills: Its ledger is now balanced daily"]);
+    let _host = deliver("waybill", "new").await?;
+    assert_eq!(versions(), before);
+    assert_eq!(installation.read("out/dues-old-dues.csv")?, "id,amount,name\r\n1,1,Ann\r\n");
+    assert_eq!(installation.read("out/dues-new-dues.csv")?, "id,amount,name\r\n2,1,Ann\r\n");
+    assert_eq!(installation.read("out/pay-new-pay.csv")?, "id,amount\r\n");
+    assert_eq!(installation.ok("waybill job list --status Queued --json").json(), serde_json::json!([]));
     Ok(())
 }

@@ -1,0 +1,77 @@
+//! Names the defaults that have changed in this version and may affect a bundle, for `waybill config check`.
+//!
+//! A bundle alone does not show whether its data or its ledger is affected, so each note says when it is.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use waybill_bundle::{ComponentFile, Manifest};
+use waybill_plugin::{Bundle, Destination};
+use waybill_rules::rows::DELIVERED_UNTIL;
+use waybill_rules::schedule::PERIOD;
+
+/// A built-in builder with its settings.
+type Build<'a> = (&'static str, BTreeMap<&'a str, &'a str>);
+
+/// One note for each default that may affect any of the bundle's destinations.
+pub(crate) fn of_bundle(bundle: &Bundle) -> Vec<String> {
+    let of_destination = |destination: &Destination| {
+        let of_builds = builds(&bundle.manifest, destination).into_iter().flat_map(|one| of_values(destination, &one));
+        of_rows(destination).into_iter().chain(of_builds).flatten().collect::<Vec<_>>()
+    };
+    let notes: BTreeSet<_> = bundle.destinations.iter().flat_map(|one| of_destination(one)).collect();
+    notes.into_iter().map(str::to_owned).collect()
+}
+
+fn of_rows(destination: &Destination) -> [Option<&'static str>; 3] {
+    let (version, [start, _]) = (destination.version(), PERIOD);
+    let withholding = || version.rows.queries.iter().filter(|(_, query)| query.withholds());
+    let has_lower_bound = withholding()
+        .filter_map(|(name, _)| version.query_parameters.get(name))
+        .any(|used| used.iter().any(|name| name == start || name == DELIVERED_UNTIL));
+    let is_balanced = has_lower_bound || withholding().any(|(_, query)| query.created.is_some());
+    [
+        (is_balanced && version.rows.balance_seconds.is_none()).then_some(
+            "Its ledger is now balanced daily, which reads all rows of the query. Old rows that this finds wait for a \
+             decision. To run no balance, set `balance = \"off\"` under [destination.rules].",
+        ),
+        (has_lower_bound && version.rows.balance_lookback().is_some()).then_some(
+            "Once a week, its balance now reads further back than `balance` says. Old rows that this finds wait for a \
+             decision. A fixed date in the query keeps it from reading them.",
+        ),
+        (version.rows.withholds() && !destination.rules.schedules.is_empty()).then_some(
+            "If it has never had a job or a skip, its first scheduled file now waits for a decision. To let it go, run \
+             `waybill partner resume NAME --rows-complete --reason WHY`.",
+        ),
+    ]
+}
+
+fn builds<'a>(manifest: &'a Manifest, destination: &'a Destination) -> Vec<Build<'a>> {
+    let build = |builder: &ComponentFile, options: Option<&'a BTreeMap<String, String>>| {
+        let shared = destination.settings.iter().map(|(name, value)| (name, value));
+        let settings = shared.chain(options.into_iter().flatten()).map(|(name, value)| (name.as_str(), value.as_str()));
+        Some((builder.builtin()?.name, settings.collect()))
+    };
+    let of_members = manifest.members().iter().filter_map(|one| build(&one.built()?.builder, Some(&one.options)));
+    build(&manifest.builder, None).into_iter().chain(of_members).collect()
+}
+
+fn of_values(destination: &Destination, (builder, settings): &Build<'_>) -> [Option<&'static str>; 2] {
+    let template = settings.get("template").filter(|_| *builder == "template").copied().unwrap_or_default();
+    let has_any = |words: &[&str]| words.iter().any(|word| template.contains(word));
+    let is_local = destination.rules.time_zone.as_ref().is_some_and(|zone| zone.name() != "UTC");
+    let converts = is_local && has_any(&["date(", "add_days", "working_day"]);
+    let pads = !matches!(settings.get("format"), Some(&("xml" | "json"))) && has_any(&["left(", "right(", "format("]);
+    let has_widths = *builder == "fixed-width" || pads || settings.contains_key("record_length");
+    let encoding = settings.get("encoding").map_or_default(|name| name.to_lowercase());
+    let has_one_byte = ["ascii", "8859", "latin", "125"].iter().any(|part| encoding.contains(part));
+    [
+        (converts && !settings.contains_key("column_zone")).then_some(
+            "If its template formats or shifts a timestamptz column, it now uses the destination's time zone. To keep \
+             UTC, set `column_zone = \"UTC\"` under [options].",
+        ),
+        (has_widths && !has_one_byte && !settings.contains_key("count")).then_some(
+            "A character of several bytes, such as ü, now fails a record or field of fixed width. If the partner counts \
+             characters, set `count = \"characters\"` under [options], and otherwise `count = \"bytes\"`.",
+        ),
+    ]
+}
