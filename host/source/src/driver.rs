@@ -29,7 +29,12 @@ pub(crate) trait Snapshot: Send + Sync {
     fn describe<'a>(&'a self, query: &'a str, bound: BoundQuery) -> BoxFuture<'a, Result<Description, SourceError>>;
 
     /// Looks the query's columns up in the catalog.
-    fn layout<'a>(&'a self, query: &'a str, bound: BoundQuery) -> BoxFuture<'a, Result<Layout, SourceError>>;
+    fn layout<'a>(
+        &'a self,
+        query: &'a str,
+        bound: BoundQuery,
+        key: &'a [String],
+    ) -> BoxFuture<'a, Result<Layout, SourceError>>;
 }
 
 pub(crate) struct Description {

@@ -4,6 +4,7 @@
 pub struct Layout {
     pub columns: Vec<LayoutColumn>,
     /// The primary key of the table that the columns come from. It is empty if they come from a view or from several tables.
+    /// If the query's key is given, only the key's columns decide which table that is.
     pub table_key: Vec<String>,
     /// The columns of that table that are unique by themselves.
     pub unique: Vec<String>,
@@ -16,7 +17,7 @@ pub struct Layout {
 #[derive(Debug, Clone)]
 pub struct LayoutColumn {
     pub name: String,
-    /// Its name in that table, unless it is computed.
+    /// Its name in that table, unless it is computed or comes from another.
     pub stored_name: Option<String>,
     pub kind: ColumnKind,
 }
@@ -48,8 +49,14 @@ impl Layout {
     }
 }
 
-/// Returns the table if all are the same one.
-pub(crate) fn only_table<T: PartialEq>(mut tables: impl Iterator<Item = T>) -> Option<T> {
+/// Takes the name and the table of each column. Returns the one table that the columns of `key` come from, or without a
+/// key that of all stored columns.
+pub(crate) fn only_table<'a, T: PartialEq>(
+    columns: impl Iterator<Item = (&'a str, Option<T>)>,
+    key: &[String],
+) -> Option<T> {
+    let deciding = columns.filter(|(name, _)| key.is_empty() || key.iter().any(|column| column == name));
+    let mut tables = deciding.filter_map(|(_, table)| table);
     let first = tables.next()?;
     tables.all(|table| table == first).then_some(first)
 }

@@ -13,6 +13,7 @@ use crate::{Database, Dialect, Layout, SourceError, address, query};
 pub fn read_layout<'a>(
     name: &'a str,
     sql: &'a str,
+    key: &'a [String],
     dialect: Dialect,
     database: &'a Database,
     within: Duration,
@@ -21,7 +22,7 @@ pub fn read_layout<'a>(
         let bound = query::bind_nothing(dialect.lexer(), name, sql, Uuid::nil())?;
         let settings = Settings { within: Some(within), one_query: true, ..Settings::default() };
         let snapshot = Drivers::default().of(dialect).snapshot(address::url(name, database)?, settings);
-        let layout = tokio::time::timeout(within, snapshot.layout(name, bound)).await;
+        let layout = tokio::time::timeout(within, snapshot.layout(name, bound, key)).await;
         layout.unwrap_or_else(|_| Err(SourceError::NotDescribed { query: name.to_owned(), within }))
     })
 }

@@ -12,9 +12,9 @@ const COLUMN_NAME: usize = 4;
 const SET_TO_NOW: &str = "(`Default` LIKE 'CURRENT_TIMESTAMP%' OR `Default` LIKE 'current_timestamp%') \
     AND `Default` NOT LIKE '% %' AND Extra NOT LIKE '%on update%'";
 
-pub(super) async fn read(connection: &mut Connection, sql: &str) -> Result<Layout, WireError> {
+pub(super) async fn read(connection: &mut Connection, sql: &str, key: &[String]) -> Result<Layout, WireError> {
     let statement = connection.prepare(sql).await?;
-    let table = only_table(statement.columns.iter().filter_map(|column| column.table.as_ref()));
+    let table = only_table(statement.columns.iter().map(|column| (column.name.as_str(), column.table.as_ref())), key);
     let [mut table_key, mut unique, mut set_to_now, mut set_on_update] = Default::default();
     if let Some((database, table)) = table {
         let (database, table) = (Dialect::Mysql.quote(database), Dialect::Mysql.quote(table));
@@ -29,7 +29,7 @@ pub(super) async fn read(connection: &mut Connection, sql: &str) -> Result<Layou
     }
     let column = |column: &ColumnDefinition| LayoutColumn {
         name: column.name.clone(),
-        stored_name: column.table.as_ref().map(|_| column.stored_name.clone()),
+        stored_name: (table.is_some() && column.table.as_ref() == table).then(|| column.stored_name.clone()),
         kind: match Decoder::of(column, false) {
             Ok(Decoder::Timestamp) => ColumnKind::TimeWithZone,
             Ok(Decoder::DateTime) => ColumnKind::TimeWithoutZone,

@@ -94,10 +94,17 @@ impl Snapshot for SharedSession {
         })
     }
 
-    fn layout<'a>(&'a self, query: &'a str, bound: BoundQuery) -> BoxFuture<'a, Result<Layout, SourceError>> {
+    fn layout<'a>(
+        &'a self,
+        query: &'a str,
+        bound: BoundQuery,
+        key: &'a [String],
+    ) -> BoxFuture<'a, Result<Layout, SourceError>> {
         Box::pin(async move {
             let (mut session, _state) = self.take(query).await?;
-            layout::read(&mut session.connection, &bound.sql).await.map_err(|error| failure::unprepared(query, &error))
+            layout::read(&mut session.connection, &bound.sql, key)
+                .await
+                .map_err(|error| failure::unprepared(query, &error))
         })
     }
 }

@@ -24,16 +24,19 @@ const UNIQUE: &str =
     "SELECT attname::text FROM pg_index JOIN pg_attribute ON (attrelid, attnum) = (indrelid, indkey[0])
     WHERE indrelid = $1 AND indisunique AND indnkeyatts = 1";
 
-pub(super) async fn read(client: &Client, bound: &BoundQuery) -> Result<Layout, Error> {
+pub(super) async fn read(client: &Client, bound: &BoundQuery, key: &[String]) -> Result<Layout, Error> {
     let statement = client.prepare_typed(&bound.sql, &vec![Type::TEXT; bound.values.len()]).await?;
-    let table = only_table(statement.columns().iter().filter_map(Column::table_oid));
+    let table = only_table(statement.columns().iter().map(|column| (column.name(), column.table_oid())), key);
     let mut stored: Vec<(i16, String, bool)> = Vec::new();
     for row in client.query_typed(COLUMNS, &[(&table, Type::OID)]).await? {
         stored.push((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?));
     }
     let column = |column: &Column| LayoutColumn {
         name: column.name().to_owned(),
-        stored_name: stored.iter().find(|(id, ..)| Some(*id) == column.column_id()).map(|(_, name, _)| name.clone()),
+        stored_name: stored
+            .iter()
+            .find(|(id, ..)| (table, Some(*id)) == (column.table_oid(), column.column_id()))
+            .map(|(_, name, _)| name.clone()),
         kind: match Decoder::of(column.type_()) {
             Some(Decoder::TimestampTz) => ColumnKind::TimeWithZone,
             Some(Decoder::Timestamp) => ColumnKind::TimeWithoutZone,

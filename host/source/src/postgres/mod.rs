@@ -43,10 +43,15 @@ impl Snapshot for Transactions {
         })
     }
 
-    fn layout<'a>(&'a self, query: &'a str, bound: BoundQuery) -> BoxFuture<'a, Result<Layout, SourceError>> {
+    fn layout<'a>(
+        &'a self,
+        query: &'a str,
+        bound: BoundQuery,
+        key: &'a [String],
+    ) -> BoxFuture<'a, Result<Layout, SourceError>> {
         Box::pin(async move {
             let transaction = self.for_query(query).await?;
-            layout::read(transaction.client(), &bound)
+            layout::read(transaction.client(), &bound, key)
                 .await
                 .map_err(|error| failure::unprepared(query, &bound.sql, &error))
         })

@@ -3,6 +3,7 @@
 mod api_logins;
 mod buckets;
 mod chunks;
+mod creation_times;
 mod failed_imports;
 mod ftps;
 mod harm;

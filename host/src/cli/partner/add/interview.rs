@@ -240,6 +240,10 @@ impl Interview<'_> {
         if let Some(query) = self.draft.query.as_ref().filter(|query| query.layout.is_some()) {
             self.output.say(&query.explanation())?;
         }
+        if let Some(query) = self.draft.query.as_mut().filter(|_| may_query) {
+            query.find_creation_column().await;
+            query.about_reused_keys().map(|sentence| self.output.say(&sentence)).transpose()?;
+        }
         Ok(())
     }
 

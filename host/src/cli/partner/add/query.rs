@@ -20,7 +20,7 @@ use super::access::absolute;
 use super::address_file::AddressFile;
 use super::example::Example;
 use super::prompt::{Prompt, any_text, existing_file, yes_or_no};
-use super::proposal::{WholeTable, table_name};
+use super::proposal::{WholeTable, creation_column, table_name};
 use crate::cli::arguments::UsageError;
 
 pub(super) const NOT_WRITTEN: &str = "\nNo bundle was written.";
@@ -80,6 +80,7 @@ pub(super) struct Query {
     /// The columns of its `row_key`, and its `send`.
     pub keyed: Option<(Vec<String>, String)>,
     pub find_by: Vec<String>,
+    created: Option<String>,
     /// The key of `destinations.toml` that names the database, and its value.
     pub database: (&'static str, Value),
     pub address_file: Option<AddressFile>,
@@ -125,6 +126,7 @@ impl QueryOptions {
             all_rows: true,
             keyed: None,
             find_by: Vec::new(),
+            created: None,
             database,
             address_file,
             is_embedded,
@@ -177,6 +179,7 @@ impl QueryOptions {
         let row_key = (!row_key.is_empty()).then_some(row_key).or(of_example);
         let send = self.send.as_deref().unwrap_or("once");
         (query.layout, query.whole_table, query.has_proposed_watermark) = (None, None, false);
+        query.created = None;
         (query.sql, query.keyed) = (sql, row_key.map(|row_key| (row_key, send.to_owned())));
         if query.keyed.is_none() && query.reads_delivered_until() {
             let missing = format!("the query uses :{DELIVERED_UNTIL}, so it needs a key, such as --row-key id");
@@ -236,7 +239,8 @@ impl Query {
     /// Reads the database's catalog, and writes the query for a table.
     pub async fn read_layout(&mut self, table: Option<&str>, prompt: Prompt) -> Result<(), OperationError> {
         let layout =
-            match waybill_source::read_layout("rows", &self.sql, self.dialect, &self.place, DESCRIBE_WITHIN).await {
+            match waybill_source::read_layout("rows", &self.sql, &[], self.dialect, &self.place, DESCRIBE_WITHIN).await
+            {
                 Ok(layout) => layout,
                 Err(error) if table.is_some() => return Err(refusal(&error, prompt)),
                 // A query can do without a proposal, and its errors are reported when it is described.
@@ -248,6 +252,21 @@ impl Query {
         }
         self.layout = Some(layout);
         Ok(())
+    }
+
+    /// Looks for a creation time in the table that the key comes from. That of a joined table would change with an edit
+    /// of the reference to it.
+    pub async fn find_creation_column(&mut self) {
+        let Some((key, _)) = self.keyed.as_ref().filter(|(_, send)| send == "once") else { return };
+        let layout = waybill_source::read_layout("rows", &self.sql, key, self.dialect, &self.place, DESCRIBE_WITHIN);
+        // The query's errors are reported when it is described.
+        let layout = layout.await.ok();
+        self.created = layout.as_ref().and_then(creation_column).map(|column| column.name.clone());
+    }
+
+    /// The column by which a balance can tell a reused key from an edited row.
+    pub fn created(&self) -> Option<&str> {
+        self.created.as_deref()
     }
 
     /// What a job's scope has to give.

@@ -5,7 +5,6 @@ use waybill_rules::schedule::PERIOD;
 use waybill_source::{Column, Layout};
 
 use super::prompt::{Prompt, yes_or_no};
-use super::proposal::creation_column;
 use super::query::{Query, ask_for_key};
 
 pub(super) fn ask_which_rows(prompt: Prompt) -> anyhow::Result<String> {
@@ -56,12 +55,6 @@ impl Query {
         table.with_watermark(layout, self.dialect)
     }
 
-    /// The column by which a balance can tell a reused key from an edited row.
-    pub fn created(&self) -> Option<&str> {
-        let (layout, (_, send)) = self.layout.as_ref().zip(self.keyed.as_ref())?;
-        creation_column(layout).filter(|_| send == "once").map(|column| column.name.as_str())
-    }
-
     /// Says in a few words which rows are sent.
     pub fn which_rows(&self) -> String {
         match &self.keyed {
@@ -87,17 +80,20 @@ impl Query {
         } else {
             ""
         };
-        let created = match (self.created(), &self.keyed) {
-            (Some(column), _) => format!(
-                "\nThe setting `created` names the column {column}, so a row with an old key and a later time is \
+        format!("The query is:\n  {}{reading}", self.sql.trim().replace('\n', "\n  "))
+    }
+
+    /// Says whether a reused key would be noticed, if each key is sent only once.
+    pub fn about_reused_keys(&self) -> Option<String> {
+        self.keyed.as_ref().filter(|(_, send)| send == "once")?;
+        Some(match self.created() {
+            Some(column) => format!(
+                "The setting `created` names the column {column}, so a row with an old key and a later time is \
                  reported as a reused key. Remove it from destinations.toml if edits change that column."
             ),
-            (None, Some((_, send))) if send == "once" => {
-                "\nA reused key would go unnoticed, because no column is known to keep a row's creation time."
-                    .to_owned()
+            None => {
+                "A reused key would go unnoticed, because no column is known to keep a row's creation time.".to_owned()
             }
-            (None, _) => String::new(),
-        };
-        format!("The query is:\n  {}{reading}{created}", self.sql.trim().replace('\n', "\n  "))
+        })
     }
 }
