@@ -96,9 +96,6 @@ impl Draft {
         if let Some(query) = &self.query {
             text.extend(query.address_file.as_ref().map(|file| file.summary() + "\n"));
             text += &format!("  rows      {}\n", query.which_rows());
-            if query.begins_with_history() {
-                text += "  history   the first file has all existing rows, however old, unless you run `waybill row skip` before it\n";
-            }
         }
         text
     }

@@ -221,7 +221,7 @@ fn added(draft: &Draft, bundle: &Path, config: &Config, embedded: bool, is_check
     if draft.query.as_ref().is_some_and(query::Query::begins_with_history) {
         // It is printed as a comment, so that pasting all these lines skips nothing.
         next.push(format!(
-            "# only if the existing rows must not be sent: waybill row skip{embedded} {name}{of_tenant}{scope} --as YOU --reason WHY"
+            "# only if the existing rows must not be sent: waybill row skip{embedded} {name}{of_tenant}{scope} --all --as YOU --reason WHY"
         ));
     }
     if draft.schedule.is_set() {
