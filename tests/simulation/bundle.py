@@ -113,7 +113,7 @@ class Bundle:
             QUERY.format(query=self.query, url=self.source_url, name=self.name, filter=only_payments),
             'bad_rows = "hold"' * self.holds_bad_rows,
             f"max_rows = {MAX_ROWS}" * self.has_max_rows,
-            '[shared.rules]\nbalance = "90d"',
+            "[shared.rules]",
             "approval = true" * self.needs_approval,
             'keep_files = "5d"' * self.keeps_files,
             "serial = { first = 1 }" * self.has_serials,

@@ -19,6 +19,11 @@ def a_row_comes_late(partner: Partner) -> None:
     partner.enter(days_ago=partner.random.randrange(3, 30))
 
 
+def a_row_is_released_after_a_long_hold(partner: Partner) -> None:
+    """It appears in the query with the time of its entry."""
+    partner.enter(days_ago=partner.random.randrange(150, 400))
+
+
 def a_row_is_invalid(partner: Partner) -> None:
     """The file's encoding lacks this letter."""
     partner.enter(payee="Łukasz")
@@ -100,7 +105,8 @@ def the_partner_is_retired(partner: Partner) -> None:
 
 
 WEIGHTS: dict[Callable[[Partner], None], float] = {
-    a_row_comes_late: 3,
+    a_row_comes_late: 2,
+    a_row_is_released_after_a_long_hold: 1,
     a_row_is_invalid: 3,
     many_rows_come: 2,
     a_row_is_withdrawn: 2,

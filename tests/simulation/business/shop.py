@@ -6,6 +6,8 @@ import tomllib
 from dataclasses import dataclass
 from pathlib import Path
 
+from psycopg import Connection
+
 from destination import Broken, Destination
 from installation import TENANTS, Installation
 from rig import WAYBILL
@@ -40,6 +42,9 @@ class Shop(Destination):
         self.received: dict[int, dict[str, str]] = {}
         self.files: set[str] = set()
         self.last_key = self.added_columns = 0
+        # This row was committed after today's run, so it is due only with the next.
+        self.late_key: int | None = None
+        self.queries = ["rows"]
 
     def add_partner(self, server: str) -> None:
         self.folder.mkdir(parents=True)
@@ -57,7 +62,7 @@ class Shop(Destination):
         self.destination = tomllib.loads(self.settings.read_text())["destination"][0]["id"]
         self.edit("^row_key", 'amount = "amount"\nrow_key')
         if self.is_purged:
-            self.edit("^balance", 'keep_rows = "40d"\nbalance')
+            self.edit(r"^\[destination.rules]", '[destination.rules]\nkeep_rows = "40d"')
 
     def has_times(self) -> bool:
         return self.name != "products"
@@ -71,11 +76,18 @@ class Shop(Destination):
     def enter_rows(self) -> None:
         """Some are backdated within the lookback, and some orders have no time at all."""
         for _ in range(self.random.randrange(5)):
-            self.last_key += 1
-            self.rows[self.last_key] = Row(self.last_key)
             age = self.random.choice(["'0'", "'30 hours'", "NULL" if self.name == "orders" else "'0'"])
-            created = f", now() - {age}::interval" * self.has_times()
-            self.waybill.sql(f"INSERT INTO {self.table} VALUES ({self.last_key}, 10, 'approved', 1{created})")
+            self.enter(self.waybill.database, age)
+
+    def enter(self, database: Connection, age: str = "'0'") -> int:
+        self.last_key += 1
+        self.rows[self.last_key] = Row(self.last_key)
+        created = f", now() - {age}::interval" * self.has_times()
+        database.execute(f"INSERT INTO {self.table} VALUES ({self.last_key}, 10, 'approved', 1{created})")
+        return self.last_key
+
+    def note_sent_earlier(self) -> None:
+        self.received = {key: {"version": str(row.version)} for key, row in self.rows.items()}
 
     def change_rows(self) -> None:
         for row in list(self.rows.values()):
@@ -131,4 +143,4 @@ class Shop(Destination):
             return got is not None and (not self.sends_changes or int(got["version"]) == row.version)
 
         due = [row for row in self.rows.values() if row.status != "on hold" or not self.skips_holds]
-        return [row.key for row in due if not has(row)]
+        return [row.key for row in due if not has(row) and row.key != self.late_key]

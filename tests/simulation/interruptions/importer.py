@@ -35,7 +35,7 @@ key_file = "{key}"
 host_keys = ["{host_key}"]
 [destination.rules]
 approval = {approval}
-in_order = {in_order}
+{in_order}
 [destination.queries.rows]
 url = "{url}"
 all_rows = true
@@ -87,7 +87,7 @@ class Importer(Destination):
             key=Path("key").resolve(),
             host_key=Path("host_key.pub").read_text().strip(),
             approval=str(self.needs_approval).lower(),
-            in_order=str(self.is_in_order).lower(),
+            in_order="in_order = true" * self.is_in_order,
             url=self.waybill.url,
             filter="" if self.has_ledger else "AND day = :day::integer",
         )
