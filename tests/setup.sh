@@ -11,7 +11,7 @@
 #   tests/setup.sh dist-check only what `make dist-check` uses, into target/tools; it needs micromamba
 #   tests/setup.sh machine-check  only what `make machine-check` uses, into target/tools; it needs micromamba
 #   tests/setup.sh plugins    only the plugins, with the examples in JavaScript and Python, into target/plugins
-#   tests/setup.sh servers    only the servers that are Python packages, those for FTPS, nginx and Azurite, into target/servers
+#   tests/setup.sh servers    only the servers that are Python packages, those for FTPS, nginx, Galera and Azurite, into target/servers
 #   tests/setup.sh simulation only what the benchmarks need, and the servers that are Python packages
 #   tests/setup.sh stores     only SeaweedFS and MinIO, into target/servers; it needs micromamba
 #   tests/setup.sh helm       only Helm, into target/tools; it needs micromamba, unless helm is on the PATH
@@ -246,6 +246,7 @@ core_servers() {
 servers() {
     core_servers
     unpacked_packages nginx nginx
+    unpacked_packages galera galera-4
     node_packages servers
 }
 

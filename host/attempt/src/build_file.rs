@@ -9,6 +9,8 @@ use waybill_plugin::{BuiltDelivery, OutgoingFile, RedactionSet, SourceWatch, Wan
 use waybill_rules::export_size::Size;
 use waybill_rules::job::contract::SmallExportRule;
 use waybill_rules::job::status::FailureReason;
+use waybill_rules::period_wait::PeriodWait;
+use waybill_rules::schedule::PERIOD;
 use waybill_spool::SpoolFile;
 
 use super::context::AttemptContext;
@@ -64,7 +66,10 @@ async fn build(
 ) -> Result<BuiltDelivery, AttemptEnd> {
     let AttemptContext { bundle, destination, job, stop, resources } = context;
     let filter = unless_stopped(context, record.begin_rows(destination, &job.scope, &resources.spool)).await?;
-    let watch = SourceWatch::default();
+    let [start, _] = PERIOD;
+    let has_period = destination.version().query_parameters.values().flatten().any(|name| name == start);
+    let wait = if has_period { unless_stopped(context, record.period_wait()).await? } else { PeriodWait::default() };
+    let watch = SourceWatch::after(wait);
     let watched = watch.apply(destination, job.created_at);
     let build = |from| {
         Box::pin(async move { build_delivery(bundle, &from, job, &resources.spool, wanted, stop.token()).await })

@@ -16,6 +16,7 @@ use waybill_rules::job::quotes::{Fits, Quote};
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::job::verdict::Conclusion;
+use waybill_rules::period_wait::PeriodWait;
 use waybill_rules::policy::UntakenFile;
 
 /// The durable record of one attempt. A write that needs ownership of the job reports it if another owner came first.
@@ -58,6 +59,11 @@ pub trait AttemptRecord: Fence + Journal {
         _: &'a waybill_spool::Spool,
     ) -> BoxFuture<'a, Result<Option<waybill_plugin::RowFilter>, AttemptEnd>> {
         Box::pin(async { Ok(None) })
+    }
+
+    /// Returns how earlier attempts have waited for open transactions in the sources.
+    fn period_wait(&self) -> BoxFuture<'_, Result<PeriodWait, AttemptEnd>> {
+        Box::pin(async { Ok(PeriodWait::default()) })
     }
 
     /// Records what the build has noticed about its sources. It ends the attempt if the job must wait because of them.

@@ -7,6 +7,7 @@
 mod conditions;
 mod end;
 mod kept_files;
+mod period_waits;
 mod pieces;
 mod references;
 mod replies;
@@ -92,6 +93,8 @@ pub struct JobRecord {
     pub too_small: std::sync::OnceLock<String>,
     /// The job must back off before its next try: file storage or the partner was unavailable, or a replica lags.
     pub needs_delay: AtomicBool,
+    /// The time until the next attempt, if the job waits for transactions in its source.
+    pub period_delay: std::sync::OnceLock<Duration>,
     pub rows: std::sync::OnceLock<Option<u64>>,
     /// The rows of this build, as entered in the ledger. It is set once the build has begun, if a query has a
     /// `row_key`.
@@ -135,6 +138,10 @@ impl AttemptRecord for JobRecord {
         spool: &'a Spool,
     ) -> BoxFuture<'a, Result<Option<RowFilter>, AttemptEnd>> {
         Box::pin(self.begin_batches(destination, scope, spool))
+    }
+
+    fn period_wait(&self) -> BoxFuture<'_, Result<waybill_rules::period_wait::PeriodWait, AttemptEnd>> {
+        Box::pin(self.read_period_wait())
     }
 
     fn note_sources<'a>(&'a self, seen: &'a SeenSources, is_built: bool) -> BoxFuture<'a, Result<(), AttemptEnd>> {

@@ -409,6 +409,7 @@ impl WakeupHandler {
             encrypts: destination.encrypts(),
             too_small: std::sync::OnceLock::new(),
             needs_delay: false.into(),
+            period_delay: std::sync::OnceLock::new(),
             rows: std::sync::OnceLock::new(),
             taken_rows: std::sync::OnceLock::new(),
             is_late: false.into(),

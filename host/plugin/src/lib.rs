@@ -28,7 +28,7 @@ pub use bundle::{BuiltFile, Bundle};
 pub use destination::Destination;
 pub use destination::job_inputs::JobInputs;
 pub use destination::open_query::OpenQuery;
-pub use destination::source_watch::{SeenSources, SourceWatch};
+pub use destination::source_watch::{SeenSources, SourceWatch, finds_late_rows};
 pub use error::PluginError;
 pub use keyed::{
     Amounts, BadRow, FilteredQuery, QueryProgress, QueryStage, RowFilter, RowOffer, RowTaker, column_error, with_period,

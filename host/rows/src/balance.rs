@@ -55,7 +55,7 @@ pub struct BalancedQuery {
     /// How many rows left the query before they were sent. They are sent if they come back.
     #[serde(default)]
     pub withdrawn: u64,
-    /// A sentence, if row-level security may hide rows from the query.
+    /// Always absent. It remains for clients that were generated from an earlier version of this document.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub row_security: Option<String>,
     /// Sentences about what the balance cannot tell.
@@ -147,10 +147,6 @@ impl Balance<'_> {
             } else {
                 self.with_scope(record, used, own).await?
             });
-        }
-        // The warning is the same for every set of parameters.
-        for later in balanced.iter_mut().skip(1) {
-            later.row_security = None;
         }
         if balanced.is_empty() {
             balanced.push(unchecked(query, "No delivered job has a value for each of the query's parameters."));
@@ -331,7 +327,6 @@ impl Balance<'_> {
         }
         let mut rows = opened?;
         while !rows.next_batch().await?.cells.is_empty() {}
-        balanced.row_security = counter.origin.get().and_then(|(origin, _)| origin.row_security.clone());
         balanced.come_back.append(&mut *counter.come_back.lock().await);
         balanced.tallies = balance::add_up(self.pool, &counter.tallies.lock().await).await?;
         balanced.changed_amounts = std::mem::take(&mut *counter.changed.lock().await);

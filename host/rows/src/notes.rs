@@ -12,24 +12,34 @@ use waybill_store::Timestamp;
 const ORDINARY_LAG: Duration = Duration::minutes(1);
 /// A longer lag needs a person.
 const LONGEST_LAG: Duration = Duration::hours(1);
+const OFFLINE_MEMBER: &str = "It reads an offline member of a cluster, so its jobs wait. Let the member rejoin. If the \
+    server has left for good, turn off its Group Replication plugin or `wsrep_on`.";
 
 /// The text of each note, by its kind. Kinds with nothing to report are left out.
 pub fn source_notes(seen: &SeenSources, filter: Option<&RowFilter>) -> BTreeMap<AttentionKind, String> {
     let mut notes = BTreeMap::<_, Vec<_>>::new();
+    let mut note =
+        |check, query: &str, text: &str| notes.entry(check).or_default().push(format!("The query {query}: {text}"));
+    if let Some(query) = &seen.offline_member {
+        note(AttentionKind::SourceBehind, query, OFFLINE_MEMBER);
+    }
     for (query, origin) in &seen.origins {
-        let mut note = |check, text: &str| notes.entry(check).or_default().push(format!("The query {query}: {text}"));
-        for doubt in origin.doubts.iter().chain(&origin.row_security) {
-            note(AttentionKind::SourceInDoubt, doubt);
+        for doubt in origin.late_rows.iter().chain(&origin.doubts) {
+            note(AttentionKind::SourceInDoubt, query, doubt);
         }
+        let ledger = filter.filter(|filter| filter.withholds(query));
         let lag = if origin.stalled.is_some() { Duration::MAX } else { origin.now - origin.complete_until() };
-        if let Some(words) = lag_in_words(origin).filter(|_| seen.lacks_period || lag > ORDINARY_LAG) {
-            note(if lag > LONGEST_LAG { AttentionKind::SourceBehind } else { AttentionKind::SourceInDoubt }, &words);
+        match lag_in_words(origin) {
+            Some(words) if lag > LONGEST_LAG => note(AttentionKind::SourceBehind, query, &words),
+            // With a ledger, a later run sends what the replica lacks.
+            Some(words) if seen.is_behind || (lag > ORDINARY_LAG && ledger.is_none()) => {
+                note(AttentionKind::SourceInDoubt, query, &words);
+            }
+            Some(_) | None => {}
         }
-        if filter.is_some_and(|filter| filter.withholds(query) && filter.progress(query).is_cut_short()) {
-            note(
-                AttentionKind::RowsLimited,
-                "It returned as many rows as its LIMIT allows, so others may never be selected.",
-            );
+        if ledger.is_some_and(|filter| filter.progress(query).is_cut_short()) {
+            let text = "It returned as many rows as its LIMIT allows, so others may never be selected.";
+            note(AttentionKind::RowsLimited, query, text);
         }
     }
     notes.into_iter().map(|(check, sentences)| (check, sentences.join(" "))).collect()

@@ -20,6 +20,7 @@ pub mod job;
 pub mod keeping;
 pub mod mounts;
 pub mod name_values;
+pub mod period_wait;
 pub mod pieces;
 // A new bundle gets a copy of the plugins' library, which therefore cannot depend on a crate of the host.
 #[path = "../../../plugins/sdk/src/placeholders/mod.rs"]

@@ -54,6 +54,8 @@ pub(crate) struct Settings {
     pub within: Option<Duration>,
     /// No query is opened beside another in the same snapshot.
     pub one_query: bool,
+    /// A query selects by `:period_start`, so the origin must have the open transactions.
+    pub has_period: bool,
     pub spool: Option<Spool>,
     pub row_keys: RowKeys,
 }

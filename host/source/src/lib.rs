@@ -45,6 +45,7 @@ pub use typed_rows::RowsFault;
 pub use uploaded::UploadedRows;
 use uuid::Uuid;
 use waybill_rules::job::remedy::Remedy;
+use waybill_rules::schedule::PERIOD;
 use waybill_rules::stored_text::{QUERY_REFUSED, missing_parameter};
 use waybill_spool::Spool;
 
@@ -216,6 +217,12 @@ impl SourceError {
         }
     }
 
+    /// True if the server belongs to a cluster, and does not get the changes of the other members now.
+    #[doc(hidden)]
+    pub fn is_offline_member(&self) -> bool {
+        matches!(self, Self::Unreachable { why, .. } if why == mysql::OFFLINE_MEMBER)
+    }
+
     /// The error for a connection that failed because the database at `at` has TLS that we do not speak, or a certificate
     /// that we do not trust. `authorities` is the parameter of the url that names the trusted ones.
     fn of_tls(query: &str, at: &str, cause: &std::io::Error, authorities: &str) -> Option<Self> {
@@ -329,12 +336,14 @@ impl Queries {
     }
 
     fn snapshot(&self, dialect: Dialect, url: String) -> Arc<dyn Snapshot> {
-        let driver = self.drivers.of(dialect);
+        let (driver, [start, _]) = (self.drivers.of(dialect), PERIOD);
+        let has_period = self.by_name.values().any(|query| dialect.parameters(&query.sql).any(|name| name == start));
+        let settings = Settings { has_period, ..self.settings.clone() };
         let Some(shared) = &self.snapshots else {
-            return driver.snapshot(url, Settings { one_query: true, ..self.settings.clone() });
+            return driver.snapshot(url, Settings { one_query: true, ..settings });
         };
         let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(shared.entry(url.clone()).or_insert_with(|| driver.snapshot(url, self.settings.clone())))
+        Arc::clone(shared.entry(url.clone()).or_insert_with(|| driver.snapshot(url, settings)))
     }
 
     pub fn names(&self) -> impl Iterator<Item = &str> {

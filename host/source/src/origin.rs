@@ -1,6 +1,7 @@
 //! Which database a result comes from, and how recent its data is.
 
 use time::OffsetDateTime;
+use waybill_rules::period_wait::OpenWriters;
 
 /// Facts about a source database. They are read before the snapshot is taken, so the snapshot is at least as recent as they
 /// say.
@@ -14,10 +15,12 @@ pub struct Origin {
     pub replayed_until: Option<OffsetDateTime>,
     /// If replication has stopped on a server that may no longer need it: sentences with the cause and the remedy.
     pub stalled: Option<String>,
-    /// Warnings about conditions that may lose rows, each with its remedy.
+    /// They are read only for a destination that has a query with `:period_start`.
+    pub open_writers: OpenWriters,
+    /// Warnings that rows may appear after the build that should have had them, each with its remedy.
+    pub late_rows: Vec<String>,
+    /// Other warnings, each with its remedy.
     pub doubts: Vec<String>,
-    /// A warning, if row-level security applies to a table of the query.
-    pub row_security: Option<String>,
     /// The type of each column, as far as it decides how a value is spelt. These are stored too.
     pub spellings: Vec<String>,
     /// The number after a `LIMIT` of the query that may cut its result short.
@@ -32,8 +35,9 @@ impl Origin {
             now,
             replayed_until: None,
             stalled: None,
+            open_writers: OpenWriters::default(),
+            late_rows: Vec::new(),
             doubts: Vec::new(),
-            row_security: None,
             spellings: Vec::new(),
             limit: None,
         }

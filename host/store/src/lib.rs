@@ -31,6 +31,7 @@ pub mod order;
 mod outbox;
 mod outcomes;
 pub mod owed;
+pub mod period_waits;
 pub mod piece_content;
 pub mod pieces;
 mod recovery;

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
@@ -72,6 +72,39 @@ impl MysqlServer {
             GRANT SELECT ON crm.* TO reader@'%'";
         own.run("mysql", set_up).await?;
         Ok(own)
+    }
+
+    /// The primary and the secondary of a replication group. Only MySQL has those.
+    pub async fn group() -> anyhow::Result<[Self; 2]> {
+        let ports = [free_port()?, free_port()?];
+        let member = async |id: u8, port: u16| {
+            let options = format!(
+                "--server-id={id} --log-bin=log --gtid-mode=on --enforce-gtid-consistency=on --report-host=127.0.0.1 \
+                 --plugin-load-add=group_replication.so --group-replication-start-on-boot=off \
+                 --group-replication-group-name=aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa --group-replication-recovery-get-public-key=on \
+                 --group-replication-ip-allowlist=127.0.0.1 --group-replication-local-address=127.0.0.1:{port} \
+                 --group-replication-group-seeds=127.0.0.1:{} --group-replication-ssl-mode=disabled --group-replication-recovery-use-ssl=off",
+                ports[0]
+            );
+            let server = Self::with_options(&options.split(' ').collect::<Vec<_>>()).await?;
+            let user = "CREATE USER copier IDENTIFIED BY 'secret'; GRANT REPLICATION SLAVE ON *.* TO copier";
+            server.sql(&format!("{user}; RESET BINARY LOGS AND GTIDS")).await?;
+            anyhow::Ok(server)
+        };
+        let (primary, secondary) = tokio::try_join!(member(1, ports[0]), member(2, ports[1]))?;
+        primary.sql("SET GLOBAL group_replication_bootstrap_group = ON").await?;
+        primary.join_group().await?;
+        secondary.join_group().await?;
+        Ok([primary, secondary])
+    }
+
+    /// Starts Group Replication, and waits until this member is online.
+    pub async fn join_group(&self) -> anyhow::Result<()> {
+        let started = self.sql("START GROUP_REPLICATION USER = 'copier', PASSWORD = 'secret'").await;
+        started.context(fs::read_to_string(self.path("log.err"))?)?;
+        let state =
+            "SELECT member_state FROM performance_schema.replication_group_members WHERE member_id = @@server_uuid";
+        wait::until("the member", async || Ok((self.sql(state).await? == "ONLINE").then_some(()))).await
     }
 
     /// The server's certificate is for `localhost`, and its authority is in `ca.pem`.

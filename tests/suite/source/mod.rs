@@ -3,6 +3,7 @@
 mod faults;
 mod mysql;
 mod origins;
+mod row_security;
 mod snapshots;
 mod stream;
 mod values;

@@ -7,11 +7,12 @@ use anyhow::Context as _;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use waybill_embedded::postgres::SUPERUSER;
-use waybill_source::{Database, Origin, Queries, Query, Value};
+use waybill_rules::period_wait::OpenWriters;
+use waybill_source::{Database, Origin, Queries, Query, SourceError, Value};
 use waybill_tests::failover::Server;
 use waybill_tests::services::free_port;
 use waybill_tests::switchover::Pair;
-use waybill_tests::{Installation, MysqlServer, wait};
+use waybill_tests::{Installation, MysqlServer, repository, wait};
 
 use super::{TENANT, queries};
 
@@ -28,7 +29,7 @@ async fn a_standby_of_postgresql_names_the_missing_right_and_is_behind_once_it_i
     Installation::new()?
         .ok(&format!("psql '{primary}' -c 'SET synchronous_commit = remote_apply' -c 'CREATE ROLE plain LOGIN'"));
     let standby = format!("postgres://plain@{}", primary.split_once('@').unwrap().1.replace("read-write", "standby"));
-    let doubt = wait::until("the standby", async || Ok(origin_at(&standby).await?.doubts.pop())).await?;
+    let doubt = wait::until("the standby", async || Ok(origin_at(&standby).await?.late_rows.pop())).await?;
     assert!(doubt.contains("GRANT pg_read_all_stats"), "{doubt}");
     assert_eq!(origin_at(&standby).await?.identity, origin_at(&primary).await?.identity);
     pair.cut_off_standby().await?;
@@ -38,12 +39,12 @@ async fn a_standby_of_postgresql_names_the_missing_right_and_is_behind_once_it_i
 #[tokio::test]
 async fn a_replica_of_mariadb_names_the_missing_right_and_is_behind_while_it_is_stopped() -> anyhow::Result<()> {
     let server = MysqlServer::start().await?;
-    assert_eq!(origin_at(&server.url()).await?.doubts, [""; 0]);
+    assert_eq!(origin_at(&server.url()).await?.late_rows, [""; 0]);
     server.sql("SET GLOBAL read_only = 1; CHANGE MASTER TO master_host = '127.0.0.1'").await?;
-    assert!(origin_at(&server.url()).await?.doubts.concat().contains("GRANT REPLICA MONITOR"));
+    assert!(origin_at(&server.url()).await?.late_rows.concat().contains("GRANT REPLICA MONITOR"));
     server.sql("GRANT REPLICA MONITOR ON *.* TO reader@'%'").await?;
     assert_eq!(origin_at(&server.url()).await?.replayed_until, Some(time::OffsetDateTime::UNIX_EPOCH));
-    assert!(origin_at(&server.url()).await?.doubts.concat().contains("whether it has received everything"));
+    assert!(origin_at(&server.url()).await?.late_rows.concat().contains("whether it has received everything"));
 
     server.sql("SET GLOBAL read_only = 0").await?;
     let advice = origin_at(&server.url()).await?.stalled.context("no advice for a promoted replica")?;
@@ -56,44 +57,84 @@ async fn a_replica_of_mariadb_names_the_missing_right_and_is_behind_while_it_is_
 async fn a_read_only_mysql_server_without_a_channel_is_in_doubt() -> anyhow::Result<()> {
     let server = MysqlServer::start().await?;
     server.sql("GRANT ALL ON *.* TO reader@'%'").await?;
-    assert!(!origin_at(&server.url()).await?.doubts.concat().contains("may be missed"));
+    assert!(!origin_at(&server.url()).await?.late_rows.concat().contains("may be missed"));
     server.sql("SET GLOBAL read_only = 1").await?;
-    assert!(origin_at(&server.url()).await?.doubts.concat().contains("may be a copy that lags"));
+    assert!(origin_at(&server.url()).await?.late_rows.concat().contains("may be a copy that lags"));
     Ok(())
 }
 
 #[tokio::test]
-#[ignore = "it needs MySQL; `make mysql-check` runs it"]
-async fn a_secondary_of_a_mysql_replication_group_is_in_doubt_until_its_reads_wait() -> anyhow::Result<()> {
-    let ports = [free_port()?, free_port()?];
-    let member = async |id: usize| {
-        let options = format!(
-            "--server-id={} --log-bin=log --gtid-mode=on --enforce-gtid-consistency=on --report-host=127.0.0.1 \
-             --plugin-load-add=group_replication.so --group-replication-start-on-boot=off \
-             --group-replication-group-name=aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa --group-replication-recovery-get-public-key=on \
-             --group-replication-ip-allowlist=127.0.0.1 --group-replication-local-address=127.0.0.1:{} \
-             --group-replication-group-seeds=127.0.0.1:{} --group-replication-ssl-mode=disabled --group-replication-recovery-use-ssl=off",
-            id + 1,
-            ports[id],
-            ports[0]
-        );
-        let server = MysqlServer::with_options(&options.split(' ').collect::<Vec<_>>()).await?;
-        let rights = "GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO reader@'%'; RESET BINARY LOGS AND GTIDS";
-        let first = if id == 0 { "ON" } else { "OFF" };
-        let start = "START GROUP_REPLICATION USER = 'reader', PASSWORD = 'se@cret'";
-        let started =
-            server.sql(&format!("{rights}; SET GLOBAL group_replication_bootstrap_group = {first}; {start}")).await;
-        started.context(std::fs::read_to_string(server.path("log.err"))?)?;
-        anyhow::Ok(server)
+#[ignore = "make test-all"]
+async fn a_node_of_galera_is_asked_to_catch_up_and_is_not_read_outside_its_cluster() -> anyhow::Result<()> {
+    let provider = repository().join("target/servers/galera/usr/lib/galera/libgalera_smm.so");
+    let options = format!(
+        "--binlog-format=row --wsrep-on=on --wsrep-provider={} --wsrep-cluster-address=gcomm:// --wsrep-dirty-reads=on \
+         --wsrep-node-address=127.0.0.1 --wsrep-provider-options=gmcast.listen_addr=tcp://127.0.0.1:{};gcache.size=4M",
+        provider.display(),
+        free_port()?
+    );
+    let node = MysqlServer::with_options(&options.split(' ').collect::<Vec<_>>()).await?;
+    assert_eq!(origin_at(&node.url()).await?.late_rows, [""; 0]);
+    assert_ne!(node.sql("SHOW STATUS LIKE 'wsrep_causal_reads'").await?, "wsrep_causal_reads\t0");
+    node.sql("SET GLOBAL wsrep_cluster_address = ''").await?;
+    assert!(origin_at(&node.url()).await.unwrap_err().downcast::<SourceError>()?.is_offline_member());
+    Ok(())
+}
+
+async fn writers_at(url: &str) -> anyhow::Result<(OpenWriters, time::OffsetDateTime)> {
+    let query =
+        Query { sql: "SELECT CONCAT(:tenant, :period_start)".to_owned(), database: Database::Url(url.to_owned()) };
+    let queries = Queries::new(TENANT, BTreeMap::from([("rows".to_owned(), query)]));
+    let rows = queries.open("rows", &[("period_start".to_owned(), String::new())]).await?;
+    rows.origin().map(|origin| (origin.open_writers.clone(), origin.now)).context("no origin")
+}
+
+#[tokio::test]
+async fn mysql_shows_the_start_of_a_writing_transaction_only_with_the_right_process() -> anyhow::Result<()> {
+    let server = MysqlServer::start().await?;
+    server.sql("CREATE TABLE orders (id int)").await?;
+    let url = format!("{}?parameter-zone=UTC", server.url());
+    let checks = async {
+        let is_open = "SELECT count(*) FROM information_schema.processlist WHERE state = 'User sleep'";
+        wait::until("the transaction", async || Ok((server.sql(is_open).await? == "1").then_some(()))).await?;
+        assert_eq!(writers_at(&url).await?.0, OpenWriters::default());
+        server.sql("GRANT PROCESS ON *.* TO reader@'%'").await?;
+        let (writers, now) = writers_at(&url).await?;
+        let age = now - writers.earliest_start.context("no writer")?;
+        assert!((0..300).contains(&age.whole_seconds()), "{age}");
+        anyhow::Ok(())
     };
-    let (primary, secondary) = (member(0).await?, member(1).await?);
-    let online = "SELECT count(*) FROM performance_schema.replication_group_members WHERE member_state = 'ONLINE'";
-    wait::until("both members", async || Ok((secondary.sql(online).await? == "2").then_some(()))).await?;
-    let doubts = async |server: &MysqlServer| anyhow::Ok(origin_at(&server.url()).await?.doubts.concat());
-    assert!(!doubts(&primary).await?.contains("may be missed"));
-    assert!(doubts(&secondary).await?.contains("a member of a replication group"));
-    secondary.sql("SET GLOBAL group_replication_consistency = 'BEFORE'").await?;
-    assert!(!doubts(&secondary).await?.contains("may be missed"));
+    tokio::select! {
+        ended = server.sql("BEGIN; INSERT INTO orders VALUES (1); DO SLEEP(300)") => anyhow::bail!("{ended:?}"),
+        checked = checks => checked,
+    }
+}
+
+#[tokio::test]
+async fn postgresql_shows_the_writers_of_its_own_database_to_any_role_and_on_a_standby() -> anyhow::Result<()> {
+    let pair = Box::pin(Pair::of(Server::primary().await?)).await?;
+    let primary = pair.url("postgres");
+    let (_, host) = primary.split_once('@').unwrap();
+    let (plain, here) = (format!("postgres://plain@{host}"), Installation::new()?);
+    let commit =
+        |sql: &str| here.ok(&format!("psql '{primary}' -c 'SET synchronous_commit = remote_apply' -c '{sql}'"));
+    commit("CREATE ROLE plain LOGIN; CREATE TABLE orders (id int)");
+    let open = async |url: &str, sql: &str| {
+        let session =
+            here.start(&format!("exec psql '{url}' -c BEGIN -c '{sql}' -c '\\warn open' -c 'SELECT pg_sleep(300)'"))?;
+        session.logs("open").await?;
+        anyhow::Ok(session)
+    };
+    let _reader = open(&primary, "TABLE orders").await?;
+    let _elsewhere = open(&pair.url("template1"), "CREATE TABLE other ()").await?;
+    assert_eq!(writers_at(&plain).await?.0, OpenWriters::default());
+
+    let _writer = open(&primary, "INSERT INTO orders VALUES (1)").await?;
+    commit("INSERT INTO orders VALUES (2)");
+    let (dated, undated) = (writers_at(&primary).await?.0, writers_at(&plain).await?.0);
+    assert!(dated.earliest_start.is_some() && dated.undated.is_none() && undated.earliest_start.is_none());
+    let on_standby = writers_at(&plain.replace("read-write", "standby")).await?.0.undated.context("no writers")?;
+    assert!(on_standby.contains(undated.undated.context("no writers")?.start()), "{on_standby:?}");
     Ok(())
 }
 
@@ -191,7 +232,7 @@ async fn a_logical_replica_gets_a_warning_and_its_stalled_subscription_is_named(
             async || Ok(Some(origin_at(&plain).await?).filter(|one| one.stalled.is_none())),
         )
         .await?;
-    assert!(running.doubts.concat().contains("logical replication") && running.replayed_until.is_none());
+    assert!(running.late_rows.concat().contains("logical replication") && running.replayed_until.is_none());
     here.ok(&format!("psql '{publisher}' -c 'ALTER TABLE orders ADD note text; INSERT INTO orders VALUES (1)'"));
     let advice = wait::until("the stall", async || Ok(origin_at(&plain).await?.stalled)).await?;
     assert!(advice.contains("subscription orders"), "{advice}");
@@ -206,7 +247,31 @@ async fn a_column_without_a_zone_gets_a_warning_until_the_query_names_one() -> a
         let sql = format!("SELECT :tenant FROM orders WHERE {column} >= :delivered_until::timestamptz");
         let in_berlin = queries(&database, &sql).in_time_zone(Some("Europe/Berlin".to_owned()));
         let (_, origin) = in_berlin.examine(Duration::from_secs(60)).await.remove(0);
-        assert_eq!(origin.unwrap().doubts.len(), doubts, "{column}");
+        assert_eq!(origin.unwrap().late_rows.len(), doubts, "{column}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_period_is_refused_only_if_the_default_of_its_column_names_a_zone_that_is_behind() -> anyhow::Result<()> {
+    let database = waybill_tests::Database::fresh().await?;
+    let table = "CREATE TABLE orders (utc timestamp DEFAULT timezone('utc', now()), own timestamp DEFAULT now(), \
+        same timestamp DEFAULT (current_timestamp AT TIME ZONE 'UTC'))";
+    sqlx::query(table).execute(&database.admin().await?).await?;
+    for (column, zone, has_ledger, is_refused) in [
+        ("utc", "Europe/Berlin", false, true),
+        ("same", "Europe/London", false, true),
+        ("utc", "Europe/Berlin", true, false),
+        ("utc", "UTC", false, false),
+        ("utc", "America/Chicago", false, false),
+        ("utc AT TIME ZONE 'utc'", "Europe/Berlin", false, false),
+        ("own", "Europe/Berlin", false, false),
+    ] {
+        let sql = format!("SELECT :tenant FROM orders WHERE {column} >= :period_start::timestamptz");
+        let keys = has_ledger.then(|| ("rows".to_owned(), Vec::new())).into_iter().collect();
+        let queries = queries(&database, &sql).in_time_zone(Some(zone.to_owned())).with_row_keys(keys);
+        let described = queries.describe(Duration::from_secs(60)).await.remove(0).columns;
+        assert_eq!(described.is_err(), is_refused, "{column} {zone}: {described:?}");
     }
     Ok(())
 }

@@ -90,6 +90,7 @@ impl JobRecord {
                 self.health.mark_unreachable(DestinationId(self.destination), JobId(self.job)).await;
             }
             ReleaseReason::NameBusy { .. } | ReleaseReason::Host { remedy: Remedy::AnotherAttempt, .. } => {}
+            ReleaseReason::Withheld { .. } if let Some(delay) = self.period_delay.get() => backoff = *delay,
             ReleaseReason::Withheld { .. } if self.needs_delay.load(Ordering::SeqCst) => {}
             // Nothing is wrong with the partner, so another host may go on at once.
             ReleaseReason::Withheld { .. } | ReleaseReason::ShuttingDown => backoff = Duration::ZERO,

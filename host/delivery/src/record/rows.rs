@@ -40,6 +40,7 @@ impl JobRecord {
     }
 
     pub(super) async fn record_sources(&self, seen: &SeenSources, is_built: bool) -> Result<(), AttemptEnd> {
+        self.record_period_wait(seen, is_built).await?;
         if let Some((query, why)) = seen.refused_login.as_ref().filter(|_| !is_built) {
             let noted = waybill_store::shared_waits::note_refused_source(
                 &self.pool,
@@ -59,7 +60,7 @@ impl JobRecord {
             Some(taken) => taken.wait().await.map_err(|error| end(&error.into()))?,
             None => None,
         };
-        let wait = wait.or(seen.lacks_period.then_some(RowsError::Behind));
+        let wait = wait.or(seen.is_behind.then_some(RowsError::Behind));
         let notes = source_notes(seen, taken.map(TakenRows::filter));
         // A build that has failed may not have come far enough to notice anything.
         if (is_built || wait.is_some()) && (!notes.is_empty() || self.conditions.keyed.has_source_notes) {

@@ -236,6 +236,15 @@ fn of_concern(kind: &AttentionKind) -> Option<Texts> {
             advice: "Newer rows cannot be sent while the source database's replication lags. Fix the replication, unless \
                      the finding suggests another step. The next build checks again.",
         },
+        AttentionKind::PeriodMayLackRows => Texts {
+            badge: "May lack rows",
+            headline: "The file of a period may lack rows",
+            meaning: "The file was built while a transaction that spans the end of its period was still open.",
+            advice: "No later run sends the rows that such a transaction adds to these periods. Once it has ended, run \
+                     `waybill partner balance DESTINATION` if the query has a `row_key`. Otherwise compare the file with \
+                     your database, and give the partner any missing rows. Then run `waybill doctor snooze \
+                     period_may_lack_rows --for 100y --reason WORDS`.",
+        },
         AttentionKind::BalanceFailed => Texts {
             badge: "Not balanced",
             headline: "A balance check needs attention",

@@ -4,6 +4,7 @@
 use uuid::Uuid;
 use waybill_rules::attention::AttentionKind;
 use waybill_rules::rows::RowsWait;
+use waybill_rules::shown::literal;
 use waybill_store::health::{self, Concern};
 use waybill_store::rows::change::{self, LedgerChange};
 use waybill_store::{Pool, StoreError};
@@ -74,6 +75,14 @@ fn subject_and_cause(concern: &Concern) -> Option<(String, Option<String>)> {
         (AttentionKind::RowsMissed, query) => words(&format!("missed rows{}", crate::titles::of_query(query)), None),
         (AttentionKind::QueryFails, "next_file") => words("its next file", recorded),
         (AttentionKind::RowsLimited | AttentionKind::SourceBehind, "last_build") => words("its last build", recorded),
+        (AttentionKind::PeriodMayLackRows, key) => {
+            let why = format!(
+                "the delivery {} may lack rows from {}, because a transaction in the source was still open after five minutes",
+                literal(key),
+                literal(recorded?)
+            );
+            words("a period's file", Some(&why))
+        }
         (_, name) if concern.answer.is_some() => {
             let why = match recorded?.split_once(':')? {
                 ("notices", notices) => format!("it has {notices}"),

@@ -161,7 +161,6 @@ fn figures(balanced: &BalancedQuery) -> BalanceFigures {
         let rows = counted(balanced.withdrawn, "row");
         sentences.push(format!("{rows} left the query before being sent, and will be sent if found again."));
     }
-    sentences.extend(balanced.row_security.clone());
     sentences.extend(
         balanced.not_checked.iter().map(|why| format!("The query \"{}\" was not fully checked: {why}", balanced.query)),
     );

@@ -14,19 +14,21 @@ pub fn findings(examined: Vec<(Described, Option<Origin>)>, version: &Destinatio
     for (described, origin) in examined {
         let about = format!("query {}", described.query);
         let withholds = rows.queries.get(&described.query).is_some_and(KeyedQuery::withholds);
+        let finds_late_rows = waybill_plugin::finds_late_rows(version, &described.query);
         let repeated = described.columns.as_deref().ok().and_then(repeated_name).map(|name| {
             format!("It returns several columns named {name:?}, so a builder that picks one by name fails if their values differ. Rename the others with AS.")
         });
         all.push(wrong_key(&described, rows).unwrap_or_else(|| finding(described)));
         let Some(origin) = origin else { continue };
+        let late_rows = if finds_late_rows { Vec::new() } else { origin.late_rows.clone() };
         let limit = origin.limit.filter(|_| withholds).map(|limit| {
             format!(
                 "Rows already sent count toward the query's LIMIT {limit}, so new rows may never be sent. Use \
                  `max_rows` instead."
             )
         });
-        let warnings = [waybill_rows::lag_in_words(&origin), origin.row_security, limit, repeated];
-        for warning in warnings.into_iter().flatten().chain(origin.doubts) {
+        let warnings = [waybill_rows::lag_in_words(&origin), limit, repeated];
+        for warning in warnings.into_iter().flatten().chain(late_rows).chain(origin.doubts) {
             all.push(Finding {
                 about: about.clone(),
                 stands: FindingStatus::Noted,

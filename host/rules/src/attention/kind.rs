@@ -70,6 +70,7 @@ kinds! {
     RowsBacklog = "rows_backlog",
     RowsLimited = "rows_limited",
     SourceBehind = "source_behind",
+    PeriodMayLackRows = "period_may_lack_rows",
     BalanceFailed = "balance_failed",
     StandingOrderHeld = "standing_order_held",
     UnknownFile = "unknown_file",

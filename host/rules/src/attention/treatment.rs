@@ -96,6 +96,7 @@ impl AttentionKind {
             | Self::OtherFilesTaken
             | Self::AnswerOverdue
             | Self::JobsLost
+            | Self::PeriodMayLackRows
             | Self::BalanceFailed => (Concern, Isolated, Permanent, AsFinding),
             Self::AnswerNeedsPerson | Self::StandingOrderHeld | Self::ScheduleStuck => {
                 (Concern, Isolated, UpToAYear, AsFinding)

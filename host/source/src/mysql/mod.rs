@@ -12,6 +12,7 @@
 //! could not end a query. The price is that only two methods of login are supported.
 
 mod address;
+mod cluster;
 mod failure;
 #[cfg(test)]
 mod fuzz;
@@ -23,10 +24,12 @@ mod rows;
 mod session;
 mod statement;
 mod value;
+mod variables;
 mod wire;
 
 use std::sync::Arc;
 
+pub(crate) use cluster::OFFLINE_MEMBER;
 use futures::future::BoxFuture;
 pub(crate) use lexer::MysqlLexer;
 use session::Session;

@@ -4,16 +4,17 @@
 //! ambiguous for an hour each year. Also, many servers have no tables of named time zones.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use waybill_rules::zone::Zone;
 
 use super::address::Address;
-use super::failure;
+use super::cluster::{Cluster, OFFLINE_MEMBER};
 use super::login::{self, Connection};
+use super::variables::Variables;
 use super::wire::{Malformed, WireError};
+use super::{failure, origin};
 use crate::SourceError;
 use crate::driver::{RowKeys, Settings};
 use crate::origin::Origin;
@@ -46,9 +47,11 @@ impl Session {
             return Err(SourceError::Unreachable { query: query.to_owned(), at: address.place(), why });
         };
         let mut connection = connected.map_err(|error| failure::unconnected(query, address.place(), &error))?;
-        let origin = super::origin::read(&mut connection, &address.place())
-            .await
-            .map_err(|error| failure::not_begun(query, &error))?;
+        let not_begun = |error| failure::not_begun(query, &error);
+        let variables = Variables::read(&mut connection).await.map_err(not_begun)?;
+        let (cluster, place) = (variables.cluster(), address.place());
+        require_online(query, &place, cluster, &mut connection).await?;
+        let origin = origin::read(&mut connection, &place, &variables).await.map_err(not_begun)?;
         let mut session = Self {
             connection,
             origin,
@@ -56,11 +59,13 @@ impl Session {
             own_zone: String::new(),
             parameter_zone: address.parameter_zone,
         };
-        session.start_transaction(settings.time_limit()).await.map_err(|error| failure::not_begun(query, &error))?;
+        session.start_transaction(settings, cluster).await.map_err(not_begun)?;
+        // A member that has just left its group begins a transaction without catching up.
+        require_online(query, &place, cluster, &mut session.connection).await?;
         Ok(session)
     }
 
-    async fn start_transaction(&mut self, time_limit: Option<Duration>) -> Result<(), WireError> {
+    async fn start_transaction(&mut self, asked: &Settings, cluster: Option<Cluster>) -> Result<(), WireError> {
         let connection = &mut self.connection;
         let (variable, per_second) =
             if connection.is_mariadb { ("max_statement_time", 1) } else { ("max_execution_time", 1000) };
@@ -70,9 +75,12 @@ impl Session {
         let (mut rows, _) = connection.query(&ask).await?;
         let [zone, own_limit] = rows.pop().and_then(|row| <[String; 2]>::try_from(row).ok()).ok_or(Malformed)?;
         self.own_zone = zone;
+        if asked.has_period {
+            self.origin.open_writers.earliest_start = origin::oldest_writer(connection).await?;
+        }
 
         let mut settings = SETTINGS.to_owned();
-        if let Some(limit) = time_limit {
+        if let Some(limit) = asked.time_limit() {
             // The server must wait for a slow builder, both within a result and between two queries.
             let seconds = limit.as_secs();
             settings.push_str(&format!(", net_write_timeout = {seconds}, wait_timeout = {seconds}"));
@@ -84,6 +92,9 @@ impl Session {
         connection.query(&settings).await?;
         // This also holds after a statement that would end the transaction.
         connection.query("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY").await?;
+        if let Some(cluster) = cluster {
+            connection.query(cluster.consistency()).await?;
+        }
         let (_, started) = connection.query("START TRANSACTION WITH CONSISTENT SNAPSHOT").await?;
         if started.warnings > 0 || !started.transaction.is_some_and(|state| state.starts_with(b"T")) {
             return Err(WireError::Unsupported("it does not confirm one; connect without a proxy".to_owned()));
@@ -130,6 +141,20 @@ impl Session {
     fn is_in_utc(&self) -> bool {
         ["UTC", "Etc/UTC", "+00:00"].iter().any(|name| name.eq_ignore_ascii_case(&self.own_zone))
     }
+}
+
+async fn require_online(
+    query: &str,
+    place: &str,
+    cluster: Option<Cluster>,
+    connection: &mut Connection,
+) -> Result<(), SourceError> {
+    let Some(cluster) = cluster else { return Ok(()) };
+    if cluster.is_offline(connection).await.map_err(|error| failure::not_begun(query, &error))? {
+        let why = OFFLINE_MEMBER.to_owned();
+        return Err(SourceError::Unreachable { query: query.to_owned(), at: place.to_owned(), why });
+    }
+    Ok(())
 }
 
 impl Drop for Session {

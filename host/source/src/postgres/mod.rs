@@ -1,13 +1,16 @@
 //! The driver for PostgreSQL.
 
+mod catalog;
 mod failure;
 mod layout;
 mod lexer;
 mod origin;
 mod pool;
+mod row_security;
 mod rows;
 mod snapshot;
 mod value;
+mod zones;
 
 use std::sync::Arc;
 

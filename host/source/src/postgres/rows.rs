@@ -9,9 +9,11 @@ use tokio_postgres::types::Type;
 use tokio_postgres::{Row, Statement};
 
 use super::failure::{broken_off, unprepared};
-use super::origin::{row_security, spelling, warning_about_zone};
+use super::origin::spelling;
+use super::row_security::hidden_table;
 use super::snapshot::Transaction;
 use super::value::{Decoder, Raw};
+use super::zones;
 use crate::query::BoundQuery;
 use crate::stream::{BATCH_BYTES, BatchSender, ROW_BYTES, StreamedRows, send_last, take_full};
 use crate::{Batch, Column, Origin, SourceError, Value};
@@ -59,12 +61,19 @@ async fn prepare(
     // For a type of the database's own, the library prepares statements that it never closes.
     let types = statement.columns().iter().map(tokio_postgres::Column::type_).chain(statement.params());
     transaction.reusable.fetch_and(types.map(Type::oid).all(|oid| Type::from_oid(oid).is_some()), Ordering::SeqCst);
+    let (client, failed) = (transaction.client(), |error| broken_off(query, 0, &error));
+    if let Some(why) = hidden_table(client, bound).await.map_err(failed)? {
+        return Err(SourceError::Forbidden { query: query.to_owned(), why });
+    }
+    // With a ledger, the balance finds the rows of such a gap.
+    if !transaction.row_keys.contains_key(query)
+        && let Some(why) = zones::certain_gap(client, bound).await.map_err(failed)?
+    {
+        return Err(SourceError::Refused { query: query.to_owned(), why });
+    }
     let mut origin =
         Origin { spellings: statement.columns().iter().map(spelling).collect(), ..transaction.origin.clone() };
-    origin
-        .doubts
-        .extend(warning_about_zone(transaction.client(), bound).await.map_err(|error| broken_off(query, 0, &error))?);
-    origin.row_security = row_security(transaction.client()).await.map_err(|error| broken_off(query, 0, &error))?;
+    origin.late_rows.extend(zones::warning(client, bound).await.map_err(failed)?);
     Ok((statement, origin))
 }
 

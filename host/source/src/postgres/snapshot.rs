@@ -13,7 +13,7 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 
 use super::failure;
 use super::pool::{Connection, Pool};
-use crate::driver::Settings;
+use crate::driver::{RowKeys, Settings};
 use crate::{Origin, SourceError};
 
 /// The timeout for a trivial statement on a connection that may have died unnoticed.
@@ -34,6 +34,7 @@ pub(super) struct Transaction {
     pool: Pool,
     snapshot: String,
     pub origin: Origin,
+    pub row_keys: RowKeys,
     /// Its time zone and its order of day and month, in words.
     pub conventions: String,
     /// No query runs in it, and none has failed.
@@ -63,13 +64,15 @@ impl Transactions {
         let (snapshot, server) = first.map(|first| (first.snapshot.as_str(), first.connection.server)).unzip();
         let statements = self.statements(snapshot);
         let (connection, (origin, answers)) = if let Some(kept) = self.pool.take(&url, server)
-            && let Ok(Ok(answers)) = tokio::time::timeout(QUICK_TIMEOUT, start(&kept.client, first, &statements)).await
+            && let Ok(Ok(answers)) =
+                tokio::time::timeout(QUICK_TIMEOUT, self.start(&kept.client, first, &statements)).await
         {
             (kept, answers)
         } else {
             let new =
                 crate::logins::in_turn(query, &url, &self.settings, self.pool.connect(query, &url, server)).await?;
-            let answers = start(&new.client, first, &statements)
+            let answers = self
+                .start(&new.client, first, &statements)
                 .await
                 .map_err(|error| failure::not_begun(query, snapshot.is_some(), &error))?;
             (new, answers)
@@ -83,6 +86,7 @@ impl Transactions {
         Ok(Arc::new(Transaction {
             connection: Arc::new(connection),
             origin,
+            row_keys: Arc::clone(&self.settings.row_keys),
             url,
             pool: self.pool.clone(),
             snapshot: snapshot.to_owned(),
@@ -116,19 +120,23 @@ impl Transactions {
         ];
         statements.into_iter().flatten().collect::<Vec<_>>().join("; ")
     }
-}
 
-/// Reads the server's position, and only then takes the snapshot.
-async fn start(
-    client: &Client,
-    first: Option<&Transaction>,
-    statements: &str,
-) -> Result<(Origin, Vec<SimpleQueryMessage>), tokio_postgres::Error> {
-    Ok(match first {
-        Some(first) => (first.origin.clone(), client.simple_query(statements).await?),
-        // A pooler can change the server only between two messages.
-        None => (super::origin::read(client).await?, client.simple_query(&format!("ROLLBACK; {statements}")).await?),
-    })
+    /// Reads the server's position, and only then takes the snapshot.
+    async fn start(
+        &self,
+        client: &Client,
+        first: Option<&Transaction>,
+        statements: &str,
+    ) -> Result<(Origin, Vec<SimpleQueryMessage>), tokio_postgres::Error> {
+        Ok(match first {
+            Some(first) => (first.origin.clone(), client.simple_query(statements).await?),
+            // A pooler can change the server only between two messages.
+            None => (
+                super::origin::read(client, self.settings.has_period).await?,
+                client.simple_query(&format!("ROLLBACK; {statements}")).await?,
+            ),
+        })
+    }
 }
 
 impl Transaction {

@@ -56,22 +56,3 @@ async fn adding_a_partner_without_a_terminal_builds_its_first_file() -> anyhow::
     Installation::on(&database)?.run(&failing).says(0, &["cannot be built", "division by zero"]);
     Ok(())
 }
-
-#[tokio::test]
-async fn partner_check_the_balance_and_the_doctor_point_out_row_level_security() -> anyhow::Result<()> {
-    let database = Database::fresh().await?;
-    let shop = Installation::on(&database)?;
-    shop.ok("psql $DB -c 'CREATE TABLE orders (id int PRIMARY KEY); GRANT SELECT ON orders TO waybill_reader'");
-    let as_reader = format!("postgres://waybill_reader@{}", database.url().split_once('@').unwrap().1);
-    shop.ok(&format!("{ADD} --from '{as_reader}' --table orders"));
-    let _host = shop.serve(&["acme"]).await?;
-    shop.ok("waybill partner run acme --wait; waybill partner check acme").omits(&["Row-level"]);
-    shop.ok("psql $DB -c 'ALTER TABLE orders ENABLE ROW LEVEL SECURITY'");
-    for command in ["check", "balance"] {
-        shop.run(&format!("waybill partner {command} acme")).says(0, &["Row-level security on orders"]);
-    }
-    let doctor = shop.run("waybill partner run acme --wait; waybill doctor");
-    assert!(doctor.said.contains("Row-level security on orders"), "{}", doctor.said);
-    shop.run("waybill status").omits(&["Not balanced", "Row-level"]);
-    Ok(())
-}

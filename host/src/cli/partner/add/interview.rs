@@ -17,7 +17,7 @@ use waybill_source::Column;
 use super::bundle::{Draft, Extent, Staged};
 use super::endpoint::{EndpointOptions, in_terms_of_options};
 use super::prompt::{InputEnded, Prompt, any_text, in_words};
-use super::query::{DESCRIBE_WITHIN, NOT_WRITTEN, QueryOptions};
+use super::query::{NOT_WRITTEN, QueryOptions};
 use super::steps::{Choice, Step};
 use super::{rows, schedule, test_case};
 use crate::cli::arguments::UsageError;
@@ -424,10 +424,6 @@ impl Interview<'_> {
     async fn show_file(&self, staged: &Staged) -> anyhow::Result<()> {
         if self.draft.query.is_none() || self.progress.columns.is_none() {
             return Ok(());
-        }
-        let examined = staged.destination.examine_queries(DESCRIBE_WITHIN).await;
-        for note in examined.into_iter().filter_map(|(_, origin)| origin?.row_security) {
-            self.output.notice(&format!("Warning: {note}"));
         }
         let mut request = TrialRequest::default();
         for name in self.draft.parameters().into_iter().filter(|_| !self.draft.schedule.is_set()) {
