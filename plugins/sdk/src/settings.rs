@@ -67,7 +67,9 @@ impl Job {
 
     /// The destination's calendar. If it has none, Monday to Friday are the working days.
     pub fn calendar(&self) -> Calendar {
-        value_of(&self.extra, "days-off").map(|days| Calendar::new(days.split_whitespace())).unwrap_or_default()
+        let calendar = value_of(&self.extra, "days-off").map(|days| Calendar::new(days.split_whitespace()));
+        let last_year = value_of(&self.extra, "calendar-last-year").and_then(|year| year.parse().ok());
+        calendar.unwrap_or_default().ending_with(last_year)
     }
 
     pub(crate) fn placeholder_values(&self) -> PlaceholderValues {
