@@ -30,7 +30,7 @@ groups:
         labels: { severity: critical }
         annotations: { summary: "Evidence contradicts a recorded outcome." }
       - alert: WaybillPersonNeeded
-        expr: max by (job, namespace, check) (waybill_doctor_findings{check=~"small_export|unclear_answer|answer_needs_person|answers_not_fetched|other_files_taken|answer_overdue|order_blocked|disabled_owes|jobs_lost|retired_owes|serial_held|rows_held|rows_question|rows_missed|rows_without_job|rows_backlog|rows_limited|source_behind|period_may_lack_rows|query_fails|balance_failed|standing_order_held|unknown_file|name_taken|schedule_stuck|open_periods|schedule_overdue|schedules_overlap|query_changed|hosts_disagree"}) > 0
+        expr: max by (job, namespace, check) (waybill_doctor_findings{check=~"small_export|unclear_answer|answer_needs_person|answers_not_fetched|other_files_taken|answer_overdue|order_blocked|calendar_ended|disabled_owes|jobs_lost|retired_owes|serial_held|rows_held|rows_question|rows_missed|rows_without_job|rows_backlog|rows_limited|source_behind|period_may_lack_rows|query_fails|balance_failed|standing_order_held|unknown_file|name_taken|schedule_stuck|open_periods|schedule_overdue|schedules_overlap|query_changed|hosts_disagree"}) > 0
         for: 2m
         labels: { severity: critical }
         annotations: { summary: "Deliveries need attention ({{ $labels.check }}). Run waybill doctor." }

@@ -22,7 +22,8 @@ WHERE until > statement_timestamp()
       -- 'oldest_queued', which is about long waits, that job must have waited for an hour.
       WHEN check_name IN (
           'needs_attention', 'disabled_owes', 'retired_owes', 'order_blocked', 'serial_held', 'rows_held',
-          'rows_question', 'unknown_file', 'name_taken', 'unserved', 'oldest_queued', 'swept_often', 'query_changed'
+          'rows_question', 'unknown_file', 'name_taken', 'unserved', 'oldest_queued', 'swept_often', 'query_changed',
+          'calendar_ended'
       ) THEN EXISTS (
           SELECT FROM export_jobs
           WHERE destination_id = destination.id

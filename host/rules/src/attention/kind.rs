@@ -89,6 +89,7 @@ kinds! {
     OpenPeriods = "open_periods",
     ScheduleOverdue = "schedule_overdue",
     SchedulesOverlap = "schedules_overlap",
+    CalendarEnded = "calendar_ended",
     QueryChanged = "query_changed",
     HostsDisagree = "hosts_disagree",
     DeadLetters = "dead_letters",

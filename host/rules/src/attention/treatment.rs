@@ -102,7 +102,7 @@ impl AttentionKind {
                 (Concern, Isolated, UpToAYear, AsFinding)
             }
             Self::Restore => (Check, BlocksAllJobs, UpToAYear, AsFinding),
-            Self::Unserved | Self::OldestQueued | Self::SweptOften | Self::QueryChanged => {
+            Self::Unserved | Self::OldestQueued | Self::SweptOften | Self::QueryChanged | Self::CalendarEnded => {
                 (Check, BlocksJobs, UpToAYear, AsFinding)
             }
             Self::DatabaseDisk => (Check, Isolated, UpToAYear, Directly),
