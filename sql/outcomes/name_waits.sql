@@ -1,28 +1,52 @@
 -- Some destinations use the same file name for every delivery, so a job must wait until the partner has collected the
--- previous file. The delivery that was due first gets the name first. names.sql reserves the names.
+-- previous file, and until older deliveries have used the name. sql/states/name_order.sql decides which of them comes
+-- first, and names.sql reserves the names.
 
-CREATE FUNCTION job_ahead_for_name(job export_jobs, final_name text) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION has_one_name(destination uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    -- A destination that keeps the order already sends its jobs one after the other. And a delivery that holds a name
-    -- must not wait for the jobs in this queue, because they are waiting for it.
-    IF EXISTS (SELECT FROM public.destinations WHERE id = job.destination_id AND rules ? 'in_order')
-       OR EXISTS (SELECT FROM public.final_names WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key)
-    THEN
-        RETURN NULL;
-    END IF;
-    RETURN (
-        SELECT job_id
-        FROM public.name_waits
-        WHERE destination_id = job.destination_id
-          AND name = final_name
-          AND (due_at, job_id) < (public.first_due(job), job.id)
-        ORDER BY due_at, job_id LIMIT 1
+    RETURN EXISTS (
+        SELECT FROM public.destinations
+        WHERE id = destination AND contract @> '{"names_reused": true}' AND manifest #>> '{names,final}' !~ '[{*?]'
     );
 END $$;
-COMMENT ON FUNCTION job_ahead_for_name IS
-    'Returns the first job in the queue for this name, if its delivery was due before that of the given job. Otherwise '
-    'null.';
-GRANT EXECUTE ON FUNCTION job_ahead_for_name TO PUBLIC;
+COMMENT ON FUNCTION has_one_name IS
+    'True if all files of a destination have the same name, because its pattern for final names has no placeholder or '
+    'wildcard. The name of a job is then known before any attempt.';
+GRANT EXECUTE ON FUNCTION has_one_name TO PUBLIC;
+
+CREATE FUNCTION selecting_scope(job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    whole CONSTANT jsonb := CASE jsonb_typeof(job.scope) WHEN 'object' THEN job.scope ELSE '{}' END;
+    without_period CONSTANT jsonb := whole - '{period_start,period_end}'::text[];
+BEGIN
+    -- A schedule gives each job a period, which selects nothing if the queries take all their parameters from the rest.
+    IF EXISTS (
+        SELECT FROM public.scheduled_jobs AS scheduled, public.destination_versions AS active
+        WHERE scheduled.job_id = coalesce(job.replaces_job_id, job.id)
+          AND active.destination_id = job.destination_id
+          AND active.in_force_since IS NOT NULL
+          AND without_period ?& active.parameters
+    ) THEN
+        RETURN without_period;
+    END IF;
+    RETURN whole;
+END $$;
+COMMENT ON FUNCTION selecting_scope IS 'Returns the parameters of a job that may decide which data its file has.';
+GRANT EXECUTE ON FUNCTION selecting_scope TO PUBLIC;
+
+CREATE FUNCTION may_supersede(newer export_jobs, older export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN newer.destination_id = older.destination_id
+        AND EXISTS (
+            SELECT FROM public.destinations
+            WHERE id = newer.destination_id AND contract ->> 'overwrites_last' IS NOT NULL AND NOT rules ? 'in_order'
+        )
+        AND public.selecting_scope(newer) = public.selecting_scope(older);
+END $$;
+COMMENT ON FUNCTION may_supersede IS
+    'True if the partner does not need the older of two files with one name once it has the newer. The contract must '
+    'let each file overwrite the last, and the older one must have no period or other parameter of its own.';
+GRANT EXECUTE ON FUNCTION may_supersede TO PUBLIC;
 
 CREATE FUNCTION wait_for_name(job uuid, attempt uuid, final_name text, occupying_file jsonb, delay double precision)
 RETURNS void
@@ -54,53 +78,31 @@ COMMENT ON FUNCTION prolong_name_wait IS
     'Records that the previous file is still on the server, and schedules the next check in delay seconds.';
 GRANT EXECUTE ON FUNCTION prolong_name_wait TO waybill_worker;
 
+CREATE FUNCTION wake_name_waits(destination uuid, freed_name text, except_job uuid) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM wake_job(job_id)
+    FROM (
+        SELECT DISTINCT ON (name) job_id, name, file
+        FROM name_waits
+        WHERE destination_id = destination AND job_id IS DISTINCT FROM except_job
+        ORDER BY name, due_at, job_id
+    ) AS oldest
+    WHERE file IS NULL OR name = freed_name;
+END $$;
+COMMENT ON FUNCTION wake_name_waits IS
+    'Wakes the first job in the queue for freed_name, and the first for each other name if it waits only for older '
+    'jobs. except_job is the job whose change is the cause.';
+
 CREATE FUNCTION end_name_wait(changed export_jobs) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     ended name_waits;
 BEGIN
     DELETE FROM name_waits WHERE job_id = changed.id RETURNING * INTO ended;
-    IF FOUND THEN
-        PERFORM wake_job(job_id)
-        FROM (
-            SELECT job_id
-            FROM name_waits
-            WHERE destination_id = ended.destination_id AND name = ended.name
-            ORDER BY due_at, job_id LIMIT 1
-        ) AS oldest;
-    END IF;
+    PERFORM wake_name_waits(coalesce(ended.destination_id, changed.destination_id), ended.name, changed.id);
 END $$;
 COMMENT ON FUNCTION end_name_wait IS
     'Removes a job from the queue for its name, and wakes the next one. It is called when the job ends, and when it is '
     'edited, because an edit may change its file name.';
-
-CREATE FUNCTION name_wait_conditions(job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
-DECLARE
-    wait public.name_waits;
-    waiter public.export_jobs;
-BEGIN
-    IF job.status <> 'Queued' OR NOT EXISTS (SELECT FROM public.name_waits WHERE destination_id = job.destination_id)
-    THEN
-        RETURN '{}';
-    END IF;
-    SELECT * INTO wait
-    FROM public.name_waits
-    WHERE job_id = ANY (job.id || ARRAY(SELECT id FROM public.export_jobs WHERE member_of = job.id));
-    SELECT * INTO waiter FROM public.export_jobs WHERE id = wait.job_id;
-    IF waiter.status IS DISTINCT FROM 'Queued' THEN
-        RETURN '{}';
-    END IF;
-    RETURN jsonb_build_object('name_wait', jsonb_build_object(
-        'name', wait.name, 'checks', wait.checks, 'checked_at', wait.checked_at, 'next_check_at', wait.next_check_at,
-        -- What an attempt saw on the server is out of date once the job has been claimed again.
-        'file', CASE WHEN wait.attempt_count = waiter.attempt_count THEN wait.file END,
-        'ahead', (SELECT jsonb_build_object('job', id, 'delivery_key', delivery_key, 'status', status)
-                  FROM public.export_jobs WHERE id = (SELECT public.job_ahead_for_name(waiter, wait.name)))));
-END $$;
-COMMENT ON FUNCTION name_wait_conditions IS
-    'Returns what policy and explanations need to know about a queued job''s wait for a name, under the key name_wait, '
-    'or else an empty object. checks is how often the previous file was seen, file describes it, and ahead is the '
-    'result of job_ahead_for_name. The job that built a set also reports a wait of one of its members.';
-GRANT EXECUTE ON FUNCTION name_wait_conditions TO PUBLIC;
 
 -- A resend, which sends a delivered file again, has the content of that delivery, so it gets that delivery's time.
 CREATE FUNCTION first_due(job export_jobs) RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$

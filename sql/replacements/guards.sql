@@ -1,5 +1,5 @@
 -- Guards for replacements, which are the jobs that retries create. They decide whether a delivery may be retried, and
--- which file the retry sends. Where a destination reuses a file name, they also keep a retry from overwriting a newer
+-- which file the retry sends. Where a destination reuses a file name, they also keep any job from overwriting a newer
 -- file with an older one.
 --
 -- Of two deliveries, the newer is the one that was first due later (first_due).
@@ -9,14 +9,6 @@ LANGUAGE plpgsql STABLE AS $$
 DECLARE
     due timestamptz := public.first_due(this_job);
     name_use public.final_name_uses;
-    -- A job's name is recorded only at cutoff 2. Before that it is known if the destination has just one name, which
-    -- means that its pattern for final names has no placeholder or wildcard.
-    has_one_name boolean := EXISTS (
-        SELECT FROM public.destinations
-        WHERE id = this_job.destination_id
-          AND contract @> '{"names_reused": true}'
-          AND manifest #>> '{names,final}' !~ '[{*?]'
-    );
 BEGIN
     SELECT used.* INTO name_use
     FROM public.export_jobs AS job JOIN public.final_name_uses AS used ON used.job_id = job.id
@@ -33,7 +25,8 @@ BEGIN
           AND CASE WHEN arrived THEN job.status = 'Completed' OR public.may_have_arrived(job)
                    ELSE job.status IN ('Delivering', 'OutcomeUnknown') END
         ORDER BY used.used_at DESC LIMIT 1;
-        IF newer_job IS NULL AND has_one_name THEN
+        -- A job's name is recorded only at cutoff 2. Before that it is known if the destination has just one name.
+        IF newer_job IS NULL AND public.has_one_name(this_job.destination_id) THEN
             SELECT job.id INTO newer_job
             FROM public.export_jobs AS job
             WHERE job.destination_id = this_job.destination_id AND job.created_at > due AND public.first_due(job) > due
@@ -54,28 +47,39 @@ GRANT EXECUTE ON FUNCTION newer_delivery TO PUBLIC;
 
 CREATE FUNCTION is_overtaken(replacement export_jobs) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN replacement.replaces_job_id IS NOT NULL
-        AND EXISTS (
+    -- An original is passed only while it waits for a person, and only by a file that may supersede it. Comparing the
+    -- job with itself spares the search at all other destinations.
+    IF replacement.replaces_job_id IS NULL THEN
+        IF replacement.resends IS NOT NULL OR NOT public.may_supersede(replacement, replacement) THEN
+            RETURN false;
+        END IF;
+        RETURN EXISTS (
             SELECT FROM public.newer_delivery(replacement) AS newer
             JOIN public.export_jobs AS job ON job.id = newer.newer_job
-            WHERE newer.arrived
-              AND (
-                  replacement.standing_order_id IS NOT NULL
-                  -- A person may decide to overwrite a newer file with an older one. That decision does not cover a
-                  -- file that was published after the person created the replacement. This matters only if the contract
-                  -- lets a file overwrite the previous one (`overwrites_last`).
-                  OR (
-                      job.publish_intended_at > replacement.created_at
-                      AND EXISTS (
-                          SELECT FROM public.destinations
-                          WHERE id = replacement.destination_id AND contract ->> 'overwrites_last' IS NOT NULL
-                      )
+            WHERE newer.arrived AND public.may_supersede(job, replacement)
+        );
+    END IF;
+    RETURN EXISTS (
+        SELECT FROM public.newer_delivery(replacement) AS newer
+        JOIN public.export_jobs AS job ON job.id = newer.newer_job
+        WHERE newer.arrived
+          AND (
+              replacement.standing_order_id IS NOT NULL
+              -- A person may decide to overwrite a newer file with an older one. That decision does not cover a
+              -- file that was published after the person created the replacement. This matters only if the contract
+              -- lets a file overwrite the previous one (`overwrites_last`).
+              OR (
+                  job.publish_intended_at > replacement.created_at
+                  AND EXISTS (
+                      SELECT FROM public.destinations
+                      WHERE id = replacement.destination_id AND contract ->> 'overwrites_last' IS NOT NULL
                   )
               )
-        );
+          )
+    );
 END $$;
 COMMENT ON FUNCTION is_overtaken IS
-    'True if this replacement must not be published, because a newer file may have arrived under its name. Policy '
+    'True if this job must not be published, because a newer file may have arrived under its name. Policy '
     'checks this before the claim, and the publish fence checks it again while the job holds the name.';
 GRANT EXECUTE ON FUNCTION is_overtaken TO PUBLIC;
 

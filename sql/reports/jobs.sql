@@ -38,6 +38,7 @@ BEGIN
                     FROM public.small_exports AS small
                     WHERE job_id = job.id AND version = job.version
                 ),
+                'calendar_ends_with', public.awaited_calendar(job),
                 'serial', turn.serial,
                 -- The last serial number that the destination has used.
                 'last_serial', CASE WHEN job.status = 'Completed' AND turn.serial IS NOT NULL

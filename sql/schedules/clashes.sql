@@ -11,7 +11,7 @@ BEGIN
     SET since = run, left_out = why, repeated_clash = coalesce(repeated_clash, repeated)
     WHERE chain = of_chain
       AND since = seen_since
-      AND last_occurrence = previous
+      AND last_occurrence IS NOT DISTINCT FROM previous
       AND EXISTS (
           SELECT FROM destination_versions
           WHERE destination_id = schedules.destination_id AND in_force_since IS NOT NULL AND digest = host_version

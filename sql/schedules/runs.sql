@@ -10,7 +10,11 @@ LANGUAGE sql IMMUTABLE
 RETURN coalesce(
     before -> 'cron' = after -> 'cron'
         AND before -> 'time_zone' = after -> 'time_zone'
-        AND coalesce(before ->> 'on_day_off', 'skip') = coalesce(after ->> 'on_day_off', 'skip')
+        -- The rule skip has the runs of auto, without the monthly ones that auto moves.
+        AND (
+            coalesce(before ->> 'on_day_off', 'auto') = coalesce(after ->> 'on_day_off', 'auto')
+            OR (coalesce(before ->> 'on_day_off', 'auto') = 'auto' AND after ->> 'on_day_off' = 'skip')
+        )
         AND (
             -- With on_day_off = before or after, days off only move runs. Otherwise a day that stops being a day off
             -- adds a run, so all earlier days off must remain. The calendar's do not matter with on_day_off = run,
@@ -55,10 +59,10 @@ BEGIN
     )
     INSERT INTO removed_schedules (
         chain, destination_id, name, definition, since, last_occurrence, began_at, earliest_start, known_system,
-        known_timeline, first_start
+        known_timeline, first_start, overlap
     )
     SELECT chain, destination_id, name, definition, since, last_occurrence, began_at, earliest_start, known_system,
-           known_timeline, first_start
+           known_timeline, first_start, overlap
     FROM gone;
 
     FOR wanted IN
@@ -66,13 +70,20 @@ BEGIN
         -- below.
         WITH listed AS (
             SELECT one, one ->> 'name' AS name, known.chain IS NULL AS is_new,
-                   known.last_occurrence IS NULL OR NOT adds_no_runs(known.definition, one) AS may_absorb
+                   known.last_occurrence IS NULL OR NOT adds_no_runs(known.definition, one) AS may_absorb,
+                   -- If the queries use periods, this schedule has waited for any that began before this time.
+                   CASE WHEN known.overlap IS NULL AND EXISTS (
+                       SELECT FROM destination_versions
+                       WHERE destination_id = destination AND in_force_since IS NOT NULL
+                         AND parameters && '{period_start,period_end}'
+                   ) THEN greatest(known.began_at, known.returned_at) END AS yields_before
             FROM jsonb_array_elements(definitions) AS one
             LEFT JOIN schedules AS known ON known.destination_id = destination AND known.name = one ->> 'name'
         ),
         -- Choose the schedule that continues each removed chain. The scope determines which data a chain covers, so a
         -- matching scope takes priority over a matching name. An existing schedule takes over a chain only if it has
-        -- not run yet, or if its times change in the same edit, as when two schedules are merged.
+        -- not run yet, if it has waited because that chain had the same rows, or if its times change in the same edit,
+        -- as when two schedules are merged.
         successors AS (
             SELECT DISTINCT ON (removed.chain) removed.chain, listed.name, same_scope
             FROM removed_schedules AS removed, listed,
@@ -82,7 +93,8 @@ BEGIN
             WHERE removed.destination_id = destination
               AND CASE
                   WHEN is_new THEN same_scope OR listed.name = removed.name
-                  ELSE same_scope AND may_absorb AND removed.removed_at = this_transaction
+                  ELSE same_scope AND removed.removed_at = this_transaction
+                      AND (may_absorb OR removed.began_at < yields_before)
               END
             ORDER BY removed.chain, same_scope DESC, listed.name = removed.name DESC,
                      adds_no_runs(removed.definition, one) DESC, is_new DESC, listed.name
@@ -139,6 +151,12 @@ BEGIN
                 returned_at = CASE
                     WHEN former.removed_at <> this_transaction THEN this_transaction
                     ELSE successor.returned_at
+                END,
+                -- A schedule that is only renamed needs no new confirmation.
+                overlap = CASE
+                    WHEN wanted.is_new AND former.removed_at = this_transaction
+                        AND former.definition -> 'scope' = wanted.one -> 'scope' THEN former.overlap
+                    ELSE successor.overlap
                 END,
                 chain = CASE WHEN wanted.is_new THEN former.chain ELSE successor.chain END,
                 last_occurrence = greatest(successor.last_occurrence, former.last_occurrence),
@@ -322,3 +340,14 @@ COMMENT ON FUNCTION close_removed_schedule IS
     'that continues its chain starts no earlier than now. Returns false if there is no such schedule, or it is already '
     'closed.';
 GRANT EXECUTE ON FUNCTION close_removed_schedule TO waybill_api;
+
+CREATE FUNCTION allow_schedule_overlap(of_chain uuid) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    UPDATE schedules SET overlap = 'allowed' WHERE chain = of_chain;
+    RETURN FOUND;
+END $$;
+COMMENT ON FUNCTION allow_schedule_overlap IS
+    'Records a person''s decision that a schedule may send the rows that an earlier one sends too. Returns false if '
+    'there is no such schedule.';
+GRANT EXECUTE ON FUNCTION allow_schedule_overlap TO waybill_api;

@@ -38,6 +38,16 @@ FROM destinations AS ordered,
 WHERE ordered.rules ? 'in_order'
   AND job.status NOT IN ('Queued', 'Running', 'Delivering')
 UNION ALL
+-- A delivery has failed, and later ones wait because it must use their file name first.
+SELECT DISTINCT 'order_blocked'::text, first_in_line.destination_id, failed.id, failed.delivery_key
+FROM (
+    SELECT DISTINCT ON (destination_id, name) * FROM name_waits ORDER BY destination_id, name, due_at, job_id
+) AS first_in_line
+JOIN export_jobs AS waiting ON waiting.id = first_in_line.job_id,
+     job_ahead_for_name(waiting, first_in_line.name) AS ahead,
+     LATERAL (SELECT id, delivery_key, status FROM export_jobs WHERE id = ahead OFFSET 0) AS failed
+WHERE failed.status = 'Failed'
+UNION ALL
 -- After a restore, a person must confirm the last serial number that was used.
 SELECT 'serial_held', destination_id, NULL, 'serial numbers'
 FROM serial_numbers

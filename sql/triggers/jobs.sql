@@ -61,6 +61,10 @@ BEGIN
     -- changed its name.
     IF is_edited OR (has_new_status AND NOT is_in_attempt AND NEW.status <> 'Queued') THEN
         PERFORM end_name_wait(NEW);
+    -- A first attempt may have shown that its job needs another name, and any attempt that it needs a person. Later
+    -- jobs then need not wait for it.
+    ELSIF has_new_status AND NEW.status = 'Queued' AND (NEW.attempt_count = 1 OR needs_person_to_start(NEW)) THEN
+        PERFORM wake_name_waits(NEW.destination_id, NULL, NEW.id);
     END IF;
     -- A job takes its position in the delivery order when it is claimed. When it ends or moves to another destination,
     -- the next job may get its turn.

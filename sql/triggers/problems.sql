@@ -34,3 +34,14 @@ CREATE TRIGGER open_problem AFTER INSERT ON events FOR EACH ROW
 WHEN (NEW.type IN ('job.outcome_unknown', 'job.contradicted', 'job.deadline_missed')
       OR (NEW.type = 'job.ended' AND NEW.detail ->> 'status' IN ('Failed', 'Rejected', 'Canceled')))
 EXECUTE FUNCTION open_problem();
+
+CREATE FUNCTION after_dismissal() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    PERFORM wake_name_waits(NEW.destination_id, NULL, NULL);
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION after_dismissal IS 'Wakes the jobs that waited for the file name of a delivery that was given up.';
+
+CREATE TRIGGER follow_dismissal AFTER UPDATE OF closed_as ON problems FOR EACH ROW
+WHEN (NEW.closed_as = 'dismissed') EXECUTE FUNCTION after_dismissal();

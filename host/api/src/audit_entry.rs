@@ -13,7 +13,7 @@ use crate::requests::fields::MOST_WORDS;
 use crate::route::Route;
 
 /// The fields in which a person states something besides the reason, by operation. None of them holds a tenant's data.
-const STATEMENTS: [(&str, &[&str]); 21] = [
+const STATEMENTS: [(&str, &[&str]); 22] = [
     ("job.give_up", &["rows"]),
     ("row.confirm", &["answer"]),
     ("database.recover", &["confirm", "host_missing", "anyway"]),
@@ -31,6 +31,7 @@ const STATEMENTS: [(&str, &[&str]); 21] = [
     ("answer.record", &["result", "answer"]),
     ("answer.tie", &["job", "part"]),
     ("schedule.resume", &["schedule", "last", "exactly"]),
+    ("schedule.allow_overlap", &["schedule"]),
     ("schedule.send_period", &["schedule", "start"]),
     ("schedule.skip_period", &["schedule", "start"]),
     ("schedule.approve_query", &["schedule"]),

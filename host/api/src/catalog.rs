@@ -80,6 +80,7 @@ pub static ENDPOINTS: &[Endpoint] = &[
     Endpoint::of::<answers::FetchAnswers>().limited(BySubject),
     Endpoint::of::<schedules::ListSchedules>().limited(ByFilter),
     Endpoint::of::<schedules::ResumeSchedule>().limited(BySubject),
+    Endpoint::of::<schedules::AllowOverlap>().limited(BySubject),
     Endpoint::of::<periods::RunNow>().limited(BySubject),
     Endpoint::of::<periods::SendPeriod>().limited(BySubject),
     Endpoint::of::<periods::SkipPeriod>().limited(BySubject),

@@ -14,9 +14,9 @@ use waybill_rules::schedule::PERIOD;
 use waybill_spool::SpoolFile;
 
 use super::context::AttemptContext;
-use super::early_end::{call_failed, failed, stopped};
+use super::early_end::{failed, stopped};
 use super::record::{AttemptEnd, AttemptRecord, FilePlan, SetMember};
-use super::{earlier_files, file_names, leftovers};
+use super::{calendar_end, earlier_files, file_names, leftovers};
 
 /// The file that this attempt sends.
 pub(super) struct ReadyFile {
@@ -45,6 +45,7 @@ pub(super) async fn prepare(
             ReadyFile { file, name: Some(name), rows, handed: Arc::default() }
         }
         FilePlan::Build { compares_content, may_keep } => {
+            calendar_end::check_settings(&context)?;
             unless_stopped(&context, Box::pin(earlier_files::check(&context, record))).await?;
             let wanted = Wanted { digest: compares_content, row_tables: may_keep, clear_text: may_keep };
             let built = build(&context, record, wanted).await?;
@@ -84,7 +85,7 @@ async fn build(
         None => build(watched).await,
     };
     record.note_sources(&watch.seen(), built.is_ok()).await?;
-    let built = built.map_err(|error| call_failed(context, "building", error))?;
+    let built = built.map_err(|error| calendar_end::build_failed(context, error))?;
     let merges_rows = bundle.manifest.merges_rows();
     record
         .finish_rows(built.files.iter().filter_map(|one| one.rows).reduce(u64::saturating_add).filter(|_| !merges_rows))

@@ -14,6 +14,7 @@
 
 // The steps up to cutoff 2, in order. `authorize` runs the two checks first.
 mod build_file;
+mod calendar_end;
 mod earlier_files;
 mod file_names;
 mod leftovers;

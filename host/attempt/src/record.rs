@@ -191,7 +191,7 @@ pub trait AttemptRecord: Fence + Journal {
     fn can_wait_for_name(&self) -> bool {
         false
     }
-    /// True if an older job waits for this name.
+    /// True if an older delivery must use this name first.
     fn is_behind<'a>(&'a self, _name: &'a str) -> BoxFuture<'a, Result<bool, RecordError>> {
         Box::pin(async { Ok(false) })
     }
@@ -368,6 +368,12 @@ pub enum ReleaseReason {
     NameBusy {
         why: String,
     },
+    /// The job needs a working day after the last year of the calendar. `version` is the digest of the destination's
+    /// version that has this calendar.
+    CalendarEnded {
+        last_year: i32,
+        version: String,
+    },
     ShuttingDown,
 }
 
@@ -380,6 +386,7 @@ impl fmt::Display for ReleaseReason {
             | Self::Host { why, .. }
             | Self::Attention { why }
             | Self::NameBusy { why } => f.write_str(why),
+            Self::CalendarEnded { last_year, .. } => f.write_str(&waybill_rules::calendar::end_of_calendar(*last_year)),
             Self::ShuttingDown => f.write_str("the host is shutting down"),
         }
     }

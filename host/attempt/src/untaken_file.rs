@@ -20,16 +20,15 @@ pub(super) fn applies(context: &AttemptContext, record: &dyn AttemptRecord) -> b
     contract.names_reused && contract.overwrites_last.is_none() && record.can_wait_for_name()
 }
 
-/// Ends the attempt if an older job waits for the same name, even if the name is free by now.
+/// Ends the attempt if an older delivery must use the same name first, even if the name is free.
 pub(super) async fn let_older_jobs_pass(
     context: &AttemptContext,
     record: &dyn AttemptRecord,
     name: &str,
 ) -> Result<(), AttemptEnd> {
-    // This also holds under `overwrites_last`, which may have been agreed while jobs were waiting.
     if context.bundle.manifest.contract.names_reused && record.can_wait_for_name() && record.is_behind(name).await? {
         record.wait_for_name(name, None).await?;
-        let why = format!("An older job is waiting for the file name {name:?}.");
+        let why = format!("An older delivery must use the file name {name:?} first.");
         return Err(AttemptEnd::Released(ReleaseReason::Withheld { why }));
     }
     Ok(())

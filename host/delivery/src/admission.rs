@@ -29,8 +29,9 @@ pub(super) async fn decide(
     if matches!(decision, Decision::Reject(_)) || !read.starts_in.is_zero() {
         return Ok(decision);
     }
+    let overwrites = served.is_some_and(|served| served.bundle.manifest.contract.overwrites_last.is_some());
     let rejection = match served.and_then(|served| refused_file(read, served)) {
-        None if read.replaces.is_some() => refused_replacement(pool, job).await?,
+        None if read.replaces.is_some() || overwrites => outdated(pool, job).await?,
         rejection => rejection,
     };
     Ok(rejection.map_or(decision, Decision::Reject))
@@ -43,9 +44,9 @@ fn refused_file(read: &PolicyFacts, served: &ServedDestination) -> Option<Reject
     terms.refusal(read.conditions.upload.as_ref()?.bytes)
 }
 
-/// Rejects an automatic retry of a canceled delivery, and a replacement that a newer file has superseded (stored code
-/// `overtaken`). `delivery_outlook` describes the latest job of a delivery key, which a queued replacement always is.
-async fn refused_replacement(pool: &Pool, job: Uuid) -> Result<Option<Rejection>, StoreError> {
+/// Rejects an automatic retry of a canceled delivery, and a job that a newer file has superseded (stored code
+/// `overtaken`). `delivery_outlook` describes the latest job of a delivery key, which a queued job always is.
+async fn outdated(pool: &Pool, job: Uuid) -> Result<Option<Rejection>, StoreError> {
     let outlook = store::delivery_outlook(pool, job).await?;
     Ok(if outlook.is_by_order && outlook.was_canceled {
         let sentence = "This job is an automatic retry of a delivery that someone has canceled.".to_owned();

@@ -75,7 +75,7 @@ impl JobRecord {
                 if self.too_late().await?.is_some() {
                     self.is_late.store(true, Ordering::SeqCst);
                 }
-                if self.original.is_some() && store::delivery_outlook(&self.pool, self.job).await?.is_overtaken {
+                if store::delivery_outlook(&self.pool, self.job).await?.is_overtaken {
                     self.is_overtaken.store(true, Ordering::SeqCst);
                 }
                 Ok(Write::Refused(found))

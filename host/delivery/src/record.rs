@@ -79,7 +79,7 @@ pub struct JobRecord {
     pub key: String,
     /// The fence was refused, because the job's `not_after` has passed.
     pub is_late: AtomicBool,
-    /// The publish fence refused this replacement as superseded: a newer delivery has used its file name.
+    /// The publish fence refused this job as superseded: a newer delivery has used its file name.
     pub is_overtaken: AtomicBool,
     /// The job's conditions as they were read before the claim.
     pub conditions: waybill_rules::policy::Conditions,
@@ -361,7 +361,13 @@ impl AttemptRecord for JobRecord {
         let delay = self.retries.name_check_delay(1);
         let join =
             move || store::name_waits::join(&self.pool, JobId(self.job), AttemptId(self.attempt), name, file, delay);
-        Box::pin(async move { self.with_retries(join).await.map_err(record_error) })
+        Box::pin(async move {
+            // If this job was the probe, the older one that it waits for must not wait for the probe in turn.
+            if self.was_unreachable.swap(false, Ordering::SeqCst) {
+                self.health.mark_reachable(self.destination).await;
+            }
+            self.with_retries(join).await.map_err(record_error)
+        })
     }
 
     fn pause(&self) -> BoxFuture<'_, ()> {

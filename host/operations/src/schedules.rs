@@ -12,6 +12,10 @@ const OPEN_AFTER: Duration = Duration::seconds(10);
 /// A run that is due for longer than this means that no host runs the schedule.
 const OVERDUE_AFTER: Duration = Duration::MINUTE;
 
+/// Why a second schedule for the same rows waits, and what to do.
+pub const OVERLAP: &str = "it would send the rows of an earlier schedule again; remove it and add its times to that \
+    schedule's `cron`, or let it run with `waybill partner resume NAME --schedule NAME --allow-overlap --reason WHY`";
+
 /// A stretch of time whose rows are in no job.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct OpenPeriod {
@@ -49,6 +53,9 @@ pub fn warnings(of_destination: &[ScheduleState]) -> Vec<Warning> {
     let Some(any) = of_destination.first() else { return Vec::new() };
     let mut all = schedule_warnings::warnings(&in_force, &any.parameters, any.now);
     all.retain(|warning| !(warning.is_overlap() && any.rows.ignores_periods(&any.parameters)));
+    if of_destination.iter().all(|state| state.repeated_schedule(of_destination).is_none()) {
+        all.retain(|warning| !warning.sends_rows_twice());
+    }
     all
 }
 
@@ -69,9 +76,9 @@ pub fn open_periods(state: &ScheduleState, of_destination: &[ScheduleState]) -> 
     if let Some((start, end)) = time_since_removal(state, of_destination) {
         all.push(period(start, end, Cause::Removed, "the schedule was removed"));
     }
-    if let Some(first) = due_for(state, if state.is_paused() { Duration::ZERO } else { OPEN_AFTER }) {
+    if let Some(first) = due_for(state, if state.awaits_confirmation() { Duration::ZERO } else { OPEN_AFTER }) {
         let end = state.schedule.latest_through(state.now).map_or(first, |latest| latest.max(first));
-        let why = if state.is_paused() {
+        let why = if state.awaits_confirmation() {
             "the schedule is waiting to be resumed"
         } else {
             "no host has run the schedule yet"
@@ -100,7 +107,7 @@ pub fn time_since_removal(
 
 /// True if a run has been due for so long that no host seems to run the schedule.
 pub fn is_overdue(state: &ScheduleState) -> bool {
-    !state.is_paused() && due_for(state, OVERDUE_AFTER).is_some()
+    !state.awaits_confirmation() && due_for(state, OVERDUE_AFTER).is_some()
 }
 
 /// Says what a person must do about the schedule, and with which command.
@@ -109,6 +116,8 @@ pub fn problem(state: &ScheduleState, open: &[OpenPeriod]) -> Option<&'static st
     Some(if state.is_paused() {
         "the database was restored, or a host with an older bundle brought the schedule back; it is paused until you \
          enter the time of its last run: `waybill partner resume NAME --last-run TIME`"
+    } else if state.awaits_confirmation() {
+        OVERLAP
     } else if is_overdue(state) {
         "it is overdue: no host with the role upkeep has its bundle, with this schedule and its queries; see `waybill doctor`"
     } else if has(Cause::NoJob) {

@@ -134,6 +134,7 @@ fn in_short(reason: &WaitReason, conditions: &Conditions, destination: &str) -> 
         WaitReason::Held
         | WaitReason::DestinationUnknown
         | WaitReason::Approval { .. }
+        | WaitReason::CalendarEnded { .. }
         | WaitReason::OtherBundle
         | WaitReason::Unprotected { .. }
         | WaitReason::Pieces { .. }
@@ -160,7 +161,7 @@ fn missing_file(set: &FileSet) -> Option<String> {
 
 async fn ahead_awaits_standing_order(pool: &Pool, conditions: &Conditions) -> Result<bool, StoreError> {
     let in_set = conditions.set.as_ref().and_then(FileSet::missing).map(|file| (file.job, file.status));
-    let in_order = conditions.order.as_ref().and_then(|order| order.ahead.as_ref()).map(|job| (job.job, job.status));
+    let in_order = conditions.job_ahead().map(|job| (job.job, job.status));
     let failed = in_set.into_iter().chain(in_order).find(|(_, status)| *status == Status::Failed);
     let Some((job, _)) = failed else { return Ok(false) };
     Ok(!store::awaiting_automatic_retry(pool, &[job]).await?.is_empty())

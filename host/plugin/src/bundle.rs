@@ -355,6 +355,16 @@ pub(crate) fn plugin_job(destination: &Destination, job: &ClaimedJob) -> Result<
     Ok(types::Job { extra, ..worlds::job(job, &destination.settings).map_err(CallError::host)? })
 }
 
+/// Only a builder learns where the calendar ends. Later calls must not fail for that, because their job can no longer wait.
+fn job_to_build(destination: &Destination, job: &ClaimedJob) -> Result<types::Job, CallError> {
+    let mut job = plugin_job(destination, job)?;
+    let last_year = destination.version().calendar.as_ref().and_then(|calendar| calendar.last_year);
+    job.extra.extend(
+        last_year.map(|year| types::Setting { name: "calendar-last-year".to_owned(), value: year.to_string() }),
+    );
+    Ok(job)
+}
+
 fn delivery(
     destination: &Destination,
     job: &ClaimedJob,

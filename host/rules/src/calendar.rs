@@ -24,19 +24,36 @@ impl DestinationCalendar {
     /// each year that it mentions.
     pub fn warning(&self, now: OffsetDateTime) -> Option<String> {
         let last = self.last_year.filter(|last| *last < now.saturating_add(WARNING_PERIOD).year())?;
-        let (next, count) = (last + 1, if last < now.year() { "count" } else { "will count" });
         Some(format!(
-            "the calendar's file has no date after {last}, so later holidays {count} as working days; add the days off from {next} on to the file"
+            "the calendar's file has no date after {last}, so a job that needs a later working day waits, and schedules \
+             also run on later holidays; add the days off from {} on to the file",
+            last + 1
         ))
     }
+
+    /// The calendar in which a job counts working days. It refuses to count beyond its last year.
+    pub fn for_jobs(&self) -> Calendar {
+        self.days_off.clone().ending_with(self.last_year)
+    }
+}
+
+/// Says why a job waits that needs a working day after the calendar's last year, and what to do.
+pub fn end_of_calendar(last_year: i32) -> String {
+    format!(
+        "The destination's calendar ends with {last_year}, and the job needs a later working day. Add the days off from {} \
+         on to the calendar's file, and the job goes on by itself.",
+        last_year + 1
+    )
 }
 
 /// What becomes of a run that falls on a day off.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OnDayOff {
-    /// There is no run, and the next one covers its period.
+    /// A run moves to a working day of its month if its pattern has no other day in that month. Others are skipped.
     #[default]
+    Auto,
+    /// There is no run, and the next one covers its period.
     Skip,
     /// It moves to the same time on the working day before.
     Before,
@@ -50,6 +67,7 @@ impl OnDayOff {
     /// The words that follow a cron pattern.
     pub const fn in_words(self) -> &'static str {
         match self {
+            Self::Auto => "on a day off, a monthly run moves to a working day of its month",
             Self::Skip => "not on days off",
             Self::Before => "on a day off, the working day before",
             Self::After => "on a day off, the working day after",
@@ -86,7 +104,17 @@ mod tests {
     fn the_warning_comes_two_months_before_the_files_last_year_ends() {
         let calendar = DestinationCalendar { days_off: Calendar::default(), last_year: Some(2026) };
         assert_eq!(calendar.warning(datetime!(2026-11-01 0:00 UTC)), None);
-        assert!(calendar.warning(datetime!(2026-11-03 0:00 UTC)).unwrap().contains("will count"));
-        assert!(calendar.warning(datetime!(2027-05-01 0:00 UTC)).unwrap().contains("holidays count"));
+        assert!(calendar.warning(datetime!(2026-11-03 0:00 UTC)).unwrap().contains("after 2026"));
+    }
+
+    #[test]
+    fn a_job_is_refused_only_the_days_that_the_calendar_cannot_know() {
+        let days_off = Calendar::new(["saturday", "sunday", "01-01"]);
+        let calendar = DestinationCalendar { days_off, last_year: Some(2026) }.for_jobs();
+        assert_eq!(calendar.add_working_days("2026-12-30", 1).as_deref(), Ok("2026-12-31"));
+        assert_eq!(calendar.add_working_days("2027-01-04", -1).as_deref(), Ok("2026-12-31"));
+        assert_eq!(calendar.is_working_day("2027-01-02"), Ok(false));
+        assert!(calendar.add_working_days("2026-12-31", 1).unwrap_err().contains(Calendar::ENDED));
+        assert!(calendar.is_working_day("2027-01-04").unwrap_err().contains(Calendar::ENDED));
     }
 }

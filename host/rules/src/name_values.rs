@@ -4,7 +4,7 @@ use serde_json::Value;
 use time::OffsetDateTime;
 
 use crate::calendar::DestinationCalendar;
-use crate::placeholders::{Placeholder, PlaceholderValues};
+use crate::placeholders::{Calendar, Placeholder, PlaceholderValues};
 use crate::schedule::PERIOD;
 use crate::zone::Zone;
 
@@ -34,6 +34,11 @@ pub fn parameters_in(text: &str) -> Vec<String> {
 /// True if an edit of the job's scope or of the calendar can change what the text stands for.
 pub fn may_change(text: &str) -> bool {
     placeholders_in(text).iter().any(|one| one.parameter().is_some() || one.counts_working_days())
+}
+
+/// True if a placeholder of the text needs a working day beyond the end of the calendar.
+pub fn is_beyond_calendar(text: &str, values: &PlaceholderValues) -> bool {
+    placeholders_in(text).iter().any(|one| one.fill(values).is_err_and(|why| why.contains(Calendar::ENDED)))
 }
 
 fn placeholders_in(text: &str) -> Vec<Placeholder> {
@@ -69,7 +74,7 @@ mod tests {
     use time::macros::datetime;
 
     use super::*;
-    use crate::placeholders::{Calendar, add_days, format_time};
+    use crate::placeholders::{add_days, format_time};
 
     fn filled(written: &str, value: &str) -> Result<String, String> {
         let days_off = Calendar::new(["saturday", "sunday", "12-25", "2026-12-28"]);

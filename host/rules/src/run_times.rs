@@ -2,6 +2,7 @@
 //!
 //! A run moves to the same time of day on a working day. So each working day has the runs of a stretch of days: its own,
 //! and those of the days off next to it. The stretches follow each other without a gap, which keeps the search in order.
+//! By default only a monthly run moves. It stays in its month, in which its pattern has no other day that it could pass.
 
 use croner::Cron;
 use jiff::civil::{Date, DateTime, Time};
@@ -20,6 +21,8 @@ pub(crate) struct RunTimes {
     pub zone: Zone,
     pub days_off: Calendar,
     pub on_day_off: OnDayOff,
+    /// The days to which no run moves, besides `days_off`.
+    pub weekend: Calendar,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -47,11 +50,18 @@ impl RunTimes {
         let towards_working_day = match self.on_day_off {
             OnDayOff::Before => Direction::Earlier,
             OnDayOff::After => Direction::Later,
-            OnDayOff::Skip | OnDayOff::Run => {
+            OnDayOff::Auto | OnDayOff::Skip | OnDayOff::Run => {
+                // A monthly run may have moved past `time`, so the search cannot start from there.
+                let moved_in = |day| self.moved_in_month(cron, day, time, direction);
+                if let Some(run) = moved_in(from.date()) {
+                    return Some(run);
+                }
                 for _ in 0..MOST_DAYS_OFF {
                     let found = direction.find(cron, &from)?;
                     if self.works_on(found.date()) {
                         return Some(Run { at: instant(&found), unmoved: instant(&found) });
+                    } else if let Some(run) = moved_in(found.date()) {
+                        return Some(run);
                     }
                     from = self.end_of(found.date(), direction)?;
                 }
@@ -75,8 +85,38 @@ impl RunTimes {
         None
     }
 
-    pub fn works_on(&self, day: Date) -> bool {
+    /// True if a pattern has only one day in some month of the year that begins with its first run after `time`.
+    pub fn has_monthly_runs(&self, time: OffsetDateTime) -> bool {
+        self.patterns.iter().any(|cron| {
+            let first = Direction::Later.find(cron, &self.zone.at(time)).map(|run| run.date());
+            let months = std::iter::successors(first, |day| day.last_of_month().tomorrow().ok());
+            months.take(12).any(|day| self.only_day_in_month(cron, day).is_some())
+        })
+    }
+
+    fn works_on(&self, day: Date) -> bool {
         self.days_off.is_working_day(&day.to_string()).unwrap_or(true)
+    }
+
+    /// The pattern's day in the month of `day`, if it has exactly one.
+    fn only_day_in_month(&self, cron: &Cron, day: Date) -> Option<Date> {
+        let next_in_month = |after: Date| {
+            let found = Direction::Later.find(cron, &self.end_of(after, Direction::Later)?)?;
+            Some(found.date()).filter(|found| *found <= day.last_of_month())
+        };
+        next_in_month(day.first_of_month().yesterday().ok()?).filter(|first| next_in_month(*first).is_none())
+    }
+
+    /// The nearest run that [`OnDayOff::Auto`] moves within the month of `day`.
+    fn moved_in_month(&self, cron: &Cron, day: Date, time: OffsetDateTime, direction: Direction) -> Option<Run> {
+        if self.on_day_off != OnDayOff::Auto {
+            return None;
+        }
+        let day_off = self.only_day_in_month(cron, day).filter(|day| !self.works_on(*day))?;
+        let in_month = |way: Direction| way.days_from(day_off).take_while(|day| day.month() == day_off.month());
+        let mut days = in_month(Direction::Later).chain(in_month(Direction::Earlier));
+        let to = days.find(|day| self.works_on(*day) && self.weekend.is_working_day(&day.to_string()) == Ok(true))?;
+        self.moved(cron, day_off, to, time, direction)
     }
 
     /// The nearest of the working day's own runs.

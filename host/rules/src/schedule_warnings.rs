@@ -5,7 +5,6 @@
 use time::{Duration, OffsetDateTime};
 use uuid::Uuid;
 
-use crate::calendar::OnDayOff;
 use crate::expected::ExpectedFiles;
 use crate::schedule::{PERIOD, Schedule};
 
@@ -15,7 +14,7 @@ pub enum WarningKind {
     OneSchedule,
     /// The periods of two schedules overlap.
     Overlap,
-    /// They overlap, and the partner gets rows twice, as far as the schedules and queries show.
+    /// They overlap, so that the partner would get each row twice. The later schedule waits for a confirmation.
     RowsSentTwice,
 }
 
@@ -42,20 +41,25 @@ pub fn warnings(schedules: &[Schedule], parameters: &[String], now: OffsetDateTi
     for (index, schedule) in schedules.iter().enumerate() {
         all.extend(schedules.iter().take(index).filter_map(|earlier| overlap(earlier, schedule, parameters)));
         let subject = format!("the schedule {}", schedule.name);
-        let own = about_times(&subject, schedule, now).chain(repeated_key(schedule, now));
+        let own = about_times(&subject, schedule).chain(repeated_key(schedule, now));
         all.extend(own.map(|text| Warning { kind: WarningKind::OneSchedule, text }));
     }
     all
 }
 
 /// The warnings about the times at which files are expected.
-pub fn of_expected_files(expected: &ExpectedFiles, now: OffsetDateTime) -> Vec<String> {
-    about_times("[destination.expected]", &expected.times(), now).collect()
+pub fn of_expected_files(expected: &ExpectedFiles) -> Vec<String> {
+    about_times("[destination.expected]", &expected.times()).collect()
 }
 
-fn about_times(subject: &str, schedule: &Schedule, now: OffsetDateTime) -> impl Iterator<Item = String> {
-    let all = [day_or_weekday(schedule), numbered_as_in_quartz(schedule), dropped_run(schedule, now)];
+fn about_times(subject: &str, schedule: &Schedule) -> impl Iterator<Item = String> {
+    let all = [day_or_weekday(schedule), numbered_as_in_quartz(schedule)];
     all.into_iter().flatten().map(move |what| format!("{subject} {what}"))
+}
+
+/// True if both schedules export each row, provided that no ledger withholds rows. The queries use these parameters.
+pub fn export_the_same_rows(one: &Schedule, other: &Schedule, parameters: &[String]) -> bool {
+    overlap(one, other, parameters).is_some_and(|warning| warning.sends_rows_twice())
 }
 
 /// Each schedule's periods cover all time, so two schedules overlap whatever their times are, unless their scopes differ.
@@ -64,7 +68,7 @@ fn overlap(one: &Schedule, other: &Schedule, parameters: &[String]) -> Option<Wa
     let same_scope = one.scope == other.scope;
     let same_rows = uses_period && parameters.iter().all(|name| one.scope.get(name) == other.scope.get(name));
     let consequence = match (same_scope, same_rows) {
-        (true, true) => "so each row is sent twice",
+        (true, true) => "so they would send each row twice, and the one that is added later needs a confirmation",
         (true, false) => "which is harmless only if no file depends on its period",
         (false, true) => "and no query uses the parameters in which their scopes differ",
         (false, false) => return None,
@@ -104,21 +108,6 @@ fn numbered_as_in_quartz(schedule: &Schedule) -> Option<String> {
     let (pattern, ..) = day_fields(schedule).find(|(_, day, weekday)| *day == "?" && is_numbered(weekday))?;
     Some(format!(
         "has a weekday's number in {pattern:?}, where 1 is Monday, while in Quartz and AWS 1 is Sunday; write the names, such as MON-FRI"
-    ))
-}
-
-/// A monthly file is seldom meant to be left out because of a day off.
-fn dropped_run(schedule: &Schedule, now: OffsetDateTime) -> Option<String> {
-    if schedule.on_day_off.is_some() || schedule.rule_for_days_off() != Some(OnDayOff::Skip) {
-        return None;
-    }
-    let (times, every_day) =
-        (schedule.run_times().ok()?, Schedule { days_off: Vec::new(), calendar: None, ..schedule.clone() });
-    let runs: Vec<_> = every_day.after(now).take(13).collect();
-    let mut rare = runs.iter().zip(runs.iter().skip(1)).filter(|(run, next)| (**next - **run).whole_days() >= 27);
-    let day = rare.find_map(|(run, _)| Some(times.zone.at(*run).date()).filter(|day| !times.works_on(*day)))?;
-    Some(format!(
-        "has no run on {day}, which is a day off; set `on_day_off` to \"before\" or \"after\" to move it to a working day, or to \"skip\" if this is meant"
     ))
 }
 
@@ -176,9 +165,6 @@ mod tests {
             ("cron = '0 6 */2 * MON'", Some("either")),
             ("cron = '0 0 6 ? * 2-6'", Some("Quartz")),
             ("cron = ['0 0 6 ? * MON#1', '0 6 * * 1-5']", None),
-            ("cron = '0 18 LW * *'\ndays_off = ['12-31']", Some("no run on 2026-12-31")),
-            ("cron = '0 18 LW * *'\ndays_off = ['12-31']\non_day_off = 'skip'", None),
-            ("cron = '0 18 * * THU'\ndays_off = ['12-31']", None),
             ("cron = ['0 6 1-7 * +MON', '0 6 ? * MON', '@daily']", None),
         ] {
             let all = said(&[text], &[]);

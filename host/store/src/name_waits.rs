@@ -1,7 +1,7 @@
 //! The queue of jobs that wait for a reused file name to become free.
 //!
-//! A job waits while the partner has not collected the previous file with that name, or while an older job waits for
-//! the same name. A trigger removes a job from the queue when it ends or is edited.
+//! A job waits while the partner has not collected the previous file with that name, or while an older delivery must
+//! use it first. A trigger removes a job from the queue when it ends or is edited.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 
-/// True if an older job of the same destination waits for this name.
+/// True if an older delivery of the same destination must use this name first.
 pub async fn has_job_ahead(pool: &Pool, job: Uuid, name: &str) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::job_ahead_for_name

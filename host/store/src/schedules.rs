@@ -10,6 +10,7 @@ use sqlx::types::Json;
 use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::schedule::{Occurrence, Position, Schedule};
+use waybill_rules::schedule_warnings::export_the_same_rows;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -22,10 +23,21 @@ pub enum ScheduleStatus {
     Active,
     /// It is paused after a restore, until a person confirms its last run.
     Paused,
+    /// It would send the rows of an earlier schedule again, and waits until a person allows that.
+    Overlapping,
     /// The destination's active version does not have this schedule any more.
     Removed,
     /// It was removed, and a person has stated that the time since its last period needs no file.
     Closed,
+}
+
+/// Why a schedule runs even if an earlier one exports the same rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Overlap {
+    Allowed,
+    /// It did so before such a schedule had to wait, and nobody has confirmed it yet.
+    Inherited,
 }
 
 #[derive(Debug, Clone)]
@@ -41,7 +53,12 @@ pub struct ScheduleState {
     pub last: Option<OffsetDateTime>,
     pub began_at: OffsetDateTime,
     pub earliest_start: Option<OffsetDateTime>,
+    /// When it was added to the destination, or last put back.
+    pub added_at: OffsetDateTime,
+    /// When the database got version 0.8.0, since which monthly runs move away from days off.
+    pub upgraded_at: OffsetDateTime,
     pub status: Json<ScheduleStatus>,
+    pub overlap: Option<Json<Overlap>>,
     /// The names of the parameters that the active queries use.
     pub parameters: Vec<String>,
     /// The active queries that have a `row_key`.
@@ -63,6 +80,26 @@ impl ScheduleState {
 
     pub const fn is_paused(&self) -> bool {
         matches!(self.status.0, ScheduleStatus::Paused)
+    }
+
+    /// True if it creates no job until a person resumes it.
+    pub const fn awaits_confirmation(&self) -> bool {
+        matches!(self.status.0, ScheduleStatus::Paused | ScheduleStatus::Overlapping)
+    }
+
+    /// The earlier schedule of its destination whose rows this one exports again, unless a person has allowed that.
+    pub fn repeated_schedule<'a>(&self, of_destination: &'a [Self]) -> Option<&'a Self> {
+        if self.is_removed()
+            || self.overlap == Some(Json(Overlap::Allowed))
+            || self.rows.ignores_periods(&self.parameters)
+        {
+            return None;
+        }
+        of_destination.iter().find(|other| {
+            !other.is_removed()
+                && (other.added_at, &other.schedule.name) < (self.added_at, &self.schedule.name)
+                && export_the_same_rows(&other.schedule, &self.schedule, &self.parameters)
+        })
     }
 
     pub const fn position(&self) -> Position {
@@ -97,7 +134,9 @@ pub async fn list_among(
            SELECT destination.id AS "destination!", destination.name AS "destination_name!", destination.enabled AS "destination_enabled!",
                   tenant_id AS "tenant!", CASE WHEN since > last_occurrence THEN left_out END AS left_out, repeated_clash,
                   schedule.chain AS "chain!", definition AS "schedule!: _", since AS "since!", last_occurrence AS last,
-                  began_at AS "began_at!", earliest_start,
+                  began_at AS "began_at!", earliest_start, greatest(began_at, returned_at) AS "added_at!",
+                  (SELECT min(installed_on) FROM _sqlx_migrations WHERE version >= 129) AS "upgraded_at!",
+                  to_jsonb(overlap) AS "overlap: _",
                   coalesce(in_force.parameters, '{}') AS "parameters!",
                   coalesce(destination.rules -> 'rows', '{"queries": {}}') AS "rows!: _",
                   to_jsonb(ARRAY(SELECT period FROM open_periods AS period
@@ -110,17 +149,40 @@ pub async fn list_among(
                                 ELSE 'paused' END) AS "status!: _",
                   statement_timestamp() AS "now!"
            FROM (SELECT destination_id, chain, name, definition, since, last_occurrence, began_at, earliest_start,
-                        known_system, known_timeline, false AS removed, false AS closed, left_out, repeated_clash FROM schedules
+                        known_system, known_timeline, false AS removed, false AS closed, left_out, repeated_clash,
+                        returned_at, overlap FROM schedules
                  UNION ALL
                  SELECT destination_id, chain, name, definition, since, last_occurrence, began_at, earliest_start,
-                        known_system, known_timeline, true, closed, NULL, NULL FROM removed_schedules) AS schedule
+                        known_system, known_timeline, true, closed, NULL, NULL, NULL, overlap FROM removed_schedules) AS schedule
            JOIN destinations_among($1, $2) AS destination ON destination.id = schedule.destination_id
            LEFT JOIN destination_versions AS in_force ON in_force.destination_id = destination.id AND in_force.in_force_since IS NOT NULL
            ORDER BY destination.name, destination.id, removed, schedule.name"#,
         tenants,
         destinations
     );
-    run!(pool, "list_schedules", query.fetch_all)
+    let all: Vec<ScheduleState> = run!(pool, "list_schedules", query.fetch_all)?;
+    let of_destinations = all.chunk_by(|one, other| one.destination == other.destination);
+    let repeats = |siblings: &[ScheduleState], state: &ScheduleState| {
+        state.status.0 == ScheduleStatus::Active
+            && state.overlap.is_none()
+            && state.repeated_schedule(siblings).is_some()
+    };
+    let waits: Vec<bool> =
+        of_destinations.flat_map(|siblings| siblings.iter().map(move |state| repeats(siblings, state))).collect();
+    let with_wait = |(state, waits): (ScheduleState, bool)| {
+        if waits { ScheduleState { status: Json(ScheduleStatus::Overlapping), ..state } } else { state }
+    };
+    Ok(all.into_iter().zip(waits).map(with_wait).collect())
+}
+
+/// Records that a schedule may send the rows of an earlier one again. Returns false if it has been removed meanwhile.
+pub async fn allow_overlap(pool: &Pool, chain: Uuid) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::allow_schedule_overlap
+           SELECT allow_schedule_overlap($1) AS "is_allowed!""#,
+        chain
+    );
+    run!(pool, "allow_schedule_overlap", query.fetch_one)
 }
 
 /// The outcome of [`create_occurrence`].

@@ -62,13 +62,27 @@ pub(crate) async fn leave_out(
     let schedule = &state.schedule;
     let repeats =
         state.left_out.is_some() || state.last.is_some_and(|last| schedule.latest_through(last) == Some(last));
+    skip(pool, state, served, run, &clash.to_string(), repeats.then_some(REPEATED)).await
+}
+
+/// Skips the schedule's next run for this cause, and returns true if it did. `repeated` is the message for a cause that
+/// will come up again. `state` is updated to match the database.
+pub(crate) async fn skip(
+    pool: &Pool,
+    state: &mut ScheduleState,
+    served: &ServedDestination,
+    run: OffsetDateTime,
+    cause: &str,
+    repeated: Option<&str>,
+) -> Result<bool, StoreError> {
+    let schedule = &state.schedule;
     let why = format!(
-        "the run of {} at {} is skipped, because {clash}; the next run covers its period",
+        "the run of {} at {} is skipped, because {cause}; the next run covers its period",
         schedule.name,
         schedule.zone().rfc_3339(run)
     );
     let version = &served.destination.version().digest;
-    let is_left_out = schedules::skip_run(pool, state, version, run, &why, repeats.then_some(REPEATED)).await?;
+    let is_left_out = schedules::skip_run(pool, state, version, run, &why, repeated).await?;
     if is_left_out {
         tracing::info!(destination = state.destination_name, why, "a scheduled run was merged into the next one");
         (state.since, state.left_out) = (run, Some(why));

@@ -27,14 +27,14 @@ impl Scheduler {
         let mut pending = Vec::new();
         for mut state in states {
             self.look_ahead(&mut state).await?;
-            pending.extend(self.due(state));
+            pending.extend(self.due(state).await?);
         }
         for _ in 0..MOST_JOBS {
             // Oldest first, also among the schedules of one destination.
             pending.sort_by_key(|(occurrence, ..)| std::cmp::Reverse(occurrence.at));
             let Some((occurrence, mut state, served)) = pending.pop() else { break };
             if clashing_runs::leave_out(&self.pool, &mut state, &served, occurrence.at).await? {
-                pending.extend(self.due(state));
+                pending.extend(self.due(state).await?);
                 continue;
             }
             let (job, key) = (Uuid::now_v7(), &occurrence.key);
@@ -63,7 +63,7 @@ impl Scheduler {
                 }
             }
             (state.last, state.left_out) = (Some(occurrence.at), None);
-            pending.extend(self.due(state));
+            pending.extend(self.due(state).await?);
         }
         for job in schedules::report_missed_deadlines(&self.pool).await? {
             tracing::error!(%job, "the file was not known to be delivered by its deadline");
@@ -85,12 +85,20 @@ impl Scheduler {
     }
 
     /// Returns the schedule's next run, if it is due and this host's bundle has exactly that schedule.
-    fn due(&self, state: ScheduleState) -> Option<(Occurrence, ScheduleState, ServedDestination)> {
-        let served = self.registry.find(state.destination)?;
-        if !served.destination.rules.schedules.contains(&state.schedule) {
-            return None;
+    async fn due(
+        &self,
+        mut state: ScheduleState,
+    ) -> Result<Option<(Occurrence, ScheduleState, ServedDestination)>, StoreError> {
+        let served = self.registry.find(state.destination);
+        let Some(served) = served.filter(|served| served.destination.rules.schedules.contains(&state.schedule)) else {
+            return Ok(None);
+        };
+        while let Some((run, cause)) = state.position().outdated_move(&state.schedule, state.upgraded_at) {
+            if !clashing_runs::skip(&self.pool, &mut state, &served, run, cause, None).await? {
+                return Ok(None);
+            }
         }
-        Some((state.position().due(&state.schedule, state.destination, state.now)?, state, served))
+        Ok(state.position().due(&state.schedule, state.destination, state.now).map(|due| (due, state, served)))
     }
 }
 

@@ -40,6 +40,7 @@ const SELECT: &[(&str, &[Role], &str)] = &[
     ("counters_running_out", BUT_DISPATCHER, ""),
     ("name_waits", BUT_DISPATCHER, ""),
     ("long_name_waits", BUT_DISPATCHER, ""),
+    ("calendar_waits", BUT_DISPATCHER, ""),
     ("schedules", BUT_DISPATCHER, ""),
     ("removed_schedules", BUT_DISPATCHER, ""),
     ("open_periods", BUT_DISPATCHER, ""),

@@ -46,6 +46,9 @@ pub struct ScheduleSummary {
     pub removed: bool,
     /// It waits after a restore, until a person states its last run.
     pub held: bool,
+    /// It sends the rows of an earlier schedule again, or waits because it would, and nobody has allowed that.
+    #[serde(default)]
+    pub overlaps: bool,
     /// A run has been due for a minute, so no host seems to run the schedule.
     #[serde(default)]
     pub overdue: bool,
@@ -88,6 +91,7 @@ impl ScheduleSummary {
             open_periods,
             removed: state.is_removed(),
             held: state.is_paused(),
+            overlaps: state.repeated_schedule(of_destination).is_some(),
             overdue: schedules::is_overdue(state),
             jobs_with_changed_query,
             warnings: schedules::warnings(of_destination)
@@ -210,5 +214,48 @@ impl Operation for ResumeSchedule {
         }
         let outdated = store::scheduled_jobs::outdated(&context.pool, Some(context.tenant)).await?;
         Ok(Done::new("Resumed", sentence, ScheduleSummary::of(&resumed, &all, &outdated, 3)))
+    }
+}
+
+/// Let a schedule send the rows that an earlier schedule sends too.
+///
+/// A second schedule for the same rows waits for this, and then catches up on its runs.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AllowOverlap {
+    /// The destination's name or id.
+    pub destination: String,
+    pub schedule: String,
+    pub reason: Words,
+}
+
+impl Operation for AllowOverlap {
+    type Answer = Done<ScheduleSummary>;
+    const ROUTE: Route = Route::post(
+        "schedule.allow_overlap",
+        "/destinations/{destination}/schedules/{schedule}/allow-overlap",
+        AccessRole::Operator,
+    );
+
+    async fn run(self, context: &Context) -> Result<Self::Answer> {
+        let is_named = |state: &&ScheduleState| state.schedule.name == self.schedule && !state.is_removed();
+        let all = schedules_around(context, &self.destination, &self.schedule).await?;
+        let state = all.iter().find(is_named).ok_or_else(no_such_schedule)?;
+        let Some(earlier) = state.repeated_schedule(&all) else {
+            let text =
+                "The schedule needs no confirmation, because it repeats no earlier one, or is already allowed to.";
+            return Err(OperationError::conflict("NotWaiting", Message::new(text)));
+        };
+        if !store::schedules::allow_overlap(&context.pool, state.chain).await? {
+            return Err(no_such_schedule());
+        }
+        let sentence = format!(
+            "The schedules {} and {} both run, so each row is sent twice.",
+            earlier.schedule.name, self.schedule
+        );
+        let all = schedules_around(context, &self.destination, &self.schedule).await?;
+        let state = all.iter().find(is_named).ok_or_else(no_such_schedule)?;
+        let outdated = store::scheduled_jobs::outdated(&context.pool, Some(context.tenant)).await?;
+        Ok(Done::new("Resumed", sentence, ScheduleSummary::of(state, &all, &outdated, 3)))
     }
 }

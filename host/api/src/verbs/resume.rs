@@ -22,7 +22,7 @@ use crate::requests::fields::{Done, Words};
 use crate::requests::partners::{CheckServer, ServerCheck};
 use crate::requests::periods::ApproveQuery;
 use crate::requests::rows::{ConfirmRows, YesOrNo};
-use crate::requests::schedules::{ListSchedules, ResumeSchedule, ScheduleSummary};
+use crate::requests::schedules::{AllowOverlap, ListSchedules, ResumeSchedule, ScheduleSummary};
 use crate::requests::serial::ShowSerial;
 use crate::route::Route;
 
@@ -31,8 +31,8 @@ const KEEP_LEDGER: &str = "To keep the ledger and send only new rows, answer yes
 /// Resume a destination, and any of your other destinations that are blocked by the same cause.
 ///
 /// If it needs attention, a host first checks its server and queries again. A request can include at most one of the
-/// confirmations `answer`, `rows_complete`, `last_run` and `new_query`. In the response, `still_waits_for` lists those
-/// that are still needed.
+/// confirmations `answer`, `rows_complete`, `last_run`, `new_query` and `allow_overlap`. In the response,
+/// `still_waits_for` lists those that are still needed.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
@@ -58,6 +58,9 @@ pub struct Resume {
     /// Queued jobs of a schedule may use the query that was changed after their creation.
     #[serde(default)]
     pub new_query: bool,
+    /// A schedule may send the rows that an earlier schedule sends too.
+    #[serde(default)]
+    pub allow_overlap: bool,
     /// The schedule that the confirmation applies to. Optional if there is only one.
     pub schedule: Option<String>,
     /// Only return the plan.
@@ -138,14 +141,15 @@ impl Resume {
             self.rows_complete.then_some(Statement::LedgerIsComplete),
             self.last_run.map(|_| Statement::LastRun),
             self.new_query.then_some(Statement::NewQuery),
+            self.allow_overlap.then_some(Statement::AllowOverlap),
         ]
         .into_iter()
         .flatten();
         match (made.next(), made.next()) {
             (only, None) => Ok(only.unwrap_or(Statement::Fixed { has_reason: self.reason.is_some() })),
-            _ => {
-                Err(OperationError::invalid("give only one of answer, rows_complete, last_run and new_query at a time"))
-            }
+            _ => Err(OperationError::invalid(
+                "give only one of answer, rows_complete, last_run, new_query and allow_overlap at a time",
+            )),
         }
     }
 
@@ -160,6 +164,10 @@ impl Resume {
             (Effect::Enable, _) => take(context, EnableDestination { destination, reason }).await,
             (Effect::ApproveQuery, _) => {
                 take(context, ApproveQuery { destination, schedule: self.schedule(context, named).await?, reason })
+                    .await
+            }
+            (Effect::AllowOverlap, _) => {
+                take(context, AllowOverlap { destination, schedule: self.schedule(context, named).await?, reason })
                     .await
             }
             (_, Some(last)) => {
@@ -250,7 +258,7 @@ async fn still_waits_for(context: &Context, id: Uuid, around: &[Waiting]) -> Res
     }
     let mut all = Vec::from_iter((!question.is_empty()).then(|| question.join("\n")));
     for one in schedules(context, id).await? {
-        let problem = one.problem.filter(|_| one.held || one.jobs_with_changed_query > 0);
+        let problem = one.problem.filter(|_| one.held || one.overlaps || one.jobs_with_changed_query > 0);
         all.extend(problem.map(|problem| format!("the schedule {}, because {problem}.", one.name)));
     }
     if profile.numbered {

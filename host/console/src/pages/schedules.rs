@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use serde_json::json;
 use waybill_api::requests::periods::{ApproveQuery, SendPeriod, SkipPeriod};
-use waybill_api::requests::schedules::{ResumeSchedule, ScheduleSummary};
+use waybill_api::requests::schedules::{AllowOverlap, ResumeSchedule, ScheduleSummary};
 use waybill_operations::schedules::{Cause, OpenPeriod};
 use waybill_operations::words::sentence;
 
@@ -27,6 +27,9 @@ pub(super) fn problem(one: &ScheduleSummary) -> Option<&'static str> {
     Some(if one.held {
         "The schedule is paused until you resume it, because the database was restored or an older bundle added it \
          back."
+    } else if one.overlaps {
+        "The schedule exports the same rows as an earlier one. Merge the two in destinations.toml, or confirm that the \
+         partner wants each row twice."
     } else if one.overdue {
         "The schedule is overdue. No running host with the upkeep role has loaded this schedule and its query."
     } else if has(Cause::NoJob) {
@@ -57,6 +60,11 @@ fn schedule(visit: &Visit<'_>, one: &ScheduleSummary, run_now: Option<&Markup>) 
                 .means("Waybill creates a job for every run after the time that you enter.")
                 .with(html! { label { "The last run that may have reached the partner, in your time zone" input name="last" type="datetime-local" required; } })
                 .with(html! { label.check { input type="checkbox" name="exactly"; "The partner's last period ends at exactly this time, although no run is scheduled then" } })
+                .reason().button(visit))
+        }
+        @if one.overlaps {
+            (Form::new::<AllowOverlap>("Send the rows twice", known())
+                .means("Both schedules run, and this one catches up on the runs that it has missed.")
                 .reason().button(visit))
         }
         @if one.jobs_with_changed_query > 0 && !one.removed {

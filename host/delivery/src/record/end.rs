@@ -60,7 +60,10 @@ impl JobRecord {
     async fn release(&self, reason: &ReleaseReason, is_asked_to_wait: bool) -> LastWrite {
         let mut counts = !matches!(
             reason,
-            ReleaseReason::ShuttingDown | ReleaseReason::NameBusy { .. } | ReleaseReason::Withheld { .. }
+            ReleaseReason::ShuttingDown
+                | ReleaseReason::NameBusy { .. }
+                | ReleaseReason::Withheld { .. }
+                | ReleaseReason::CalendarEnded { .. }
         );
         let (mut why, mut backoff) = (reason.to_string(), self.backoff());
         match reason {
@@ -88,6 +91,12 @@ impl JobRecord {
             | ReleaseReason::LookFailed { .. }
             | ReleaseReason::Host { remedy: Remedy::Reachable, .. } => {
                 self.health.mark_unreachable(DestinationId(self.destination), JobId(self.job)).await;
+            }
+            ReleaseReason::CalendarEnded { last_year, version } => {
+                let (job, attempt) = (JobId(self.job), AttemptId(self.attempt));
+                if let Err(error) = store::calendars::wait(&self.pool, job, attempt, version, *last_year).await {
+                    tracing::warn!(job = %self.job, error = error_chain(&error), "could not record that the job waits for a longer calendar; it is tried again");
+                }
             }
             ReleaseReason::NameBusy { .. } | ReleaseReason::Host { remedy: Remedy::AnotherAttempt, .. } => {}
             ReleaseReason::Withheld { .. } if let Some(delay) = self.period_delay.get() => backoff = *delay,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 use waybill_rules::attention::AttentionKind;
-use waybill_store::calendars::{self, StoredCalendar};
+use waybill_store::calendars::{self, CalendarWait, StoredCalendar};
 use waybill_store::scheduled_jobs::{self, OutdatedJob};
 use waybill_store::schedules::ScheduleState;
 use waybill_store::versions::{self, Disagreement};
@@ -17,6 +17,7 @@ use crate::schedules::{self, Cause};
 pub(super) struct SchedulesAndVersions {
     schedules: Vec<ScheduleState>,
     calendars: Vec<StoredCalendar>,
+    calendar_waits: Vec<CalendarWait>,
     outdated_jobs: Vec<OutdatedJob>,
     disagreements: Vec<Disagreement>,
 }
@@ -26,6 +27,7 @@ impl SchedulesAndVersions {
         Ok(Self {
             schedules: waybill_store::schedules::list(pool, None).await?,
             calendars: calendars::list(pool).await?,
+            calendar_waits: calendars::waits(pool).await?,
             outdated_jobs: scheduled_jobs::outdated(pool, None).await?,
             disagreements: versions::disagreements(pool).await?,
         })
@@ -56,14 +58,23 @@ impl SchedulesAndVersions {
             ),
             check_at(
                 AttentionKind::SchedulesOverlap,
-                self.warnings(true),
-                "Each schedule tracks its periods separately, so these may export the same rows. Merge them in \
-                 destinations.toml, or set each schedule's `scope` (its query parameters) to select different rows.",
+                self.overlaps(),
+                "Keep one schedule in destinations.toml, and give its `cron` a list of all the times. If the partner \
+                 wants each row twice, run `waybill partner resume NAME --schedule NAME --allow-overlap --reason WHY`.",
             ),
             check_at(
                 AttentionKind::ScheduleWarnings,
-                self.warnings(false),
+                self.warnings(),
                 "Correct the schedule in destinations.toml, unless this is intended.",
+            ),
+            check_at(
+                AttentionKind::CalendarEnded,
+                self.calendar_waits.iter().map(|CalendarWait { destination, destination_name, last_year }| {
+                    let what =
+                        format!("its calendar ends with {last_year}, and jobs wait that need a later working day");
+                    (*destination, format!("{destination_name}: {what}"))
+                }),
+                "Add the days off of the following years to the calendar's file. The jobs then go on by themselves.",
             ),
             check(
                 AttentionKind::CalendarEnds,
@@ -117,12 +128,23 @@ impl SchedulesAndVersions {
             .collect()
     }
 
-    fn warnings(&self, sends_rows_twice: bool) -> Vec<(Uuid, String)> {
+    fn overlaps(&self) -> Vec<(Uuid, String)> {
+        let of_schedule = |state: &ScheduleState, siblings| {
+            let earlier = &state.repeated_schedule(siblings)?.schedule.name;
+            let what = if state.awaits_confirmation() { "waits, because it would send" } else { "sends" };
+            let (destination, name) = (&state.destination_name, &state.schedule.name);
+            Some((state.destination, format!("{destination}: {name} {what} the rows of {earlier} a second time")))
+        };
+        schedules::by_destination(&self.schedules)
+            .flat_map(|siblings| siblings.iter().filter_map(move |state| of_schedule(state, siblings)))
+            .collect()
+    }
+
+    fn warnings(&self) -> Vec<(Uuid, String)> {
         let mut all = Vec::new();
         for siblings in schedules::by_destination(&self.schedules) {
             let Some(any) = siblings.first() else { continue };
-            let warnings =
-                schedules::warnings(siblings).into_iter().filter(|one| one.sends_rows_twice() == sends_rows_twice);
+            let warnings = schedules::warnings(siblings).into_iter().filter(|one| !one.sends_rows_twice());
             all.extend(warnings.map(|one| (any.destination, format!("{}: {}", any.destination_name, one.text))));
         }
         all

@@ -62,6 +62,7 @@ pub(super) fn ruled(waits: &JobWaits, destination: &str) -> Option<String> {
         WaitReason::Rows(_)
         | WaitReason::SmallExport { .. }
         | WaitReason::Approval { .. }
+        | WaitReason::CalendarEnded { .. }
         | WaitReason::InSet { .. }
         | WaitReason::Pieces { .. }
         | WaitReason::QueryChanged { .. }
@@ -104,7 +105,7 @@ impl QueueReason<'_> {
 
     /// The same reasons as [`Self::sentence`], without commands and ids.
     pub fn in_short(&self, conditions: &Conditions) -> Vec<String> {
-        let ahead = conditions.order.as_ref().and_then(|order| order.ahead.as_ref());
+        let ahead = conditions.job_ahead();
         let ruled = self.ruled.map(|ruled| match ahead.filter(|ahead| ruled.contains(&ahead.job.to_string())) {
             Some(ahead) if !is_generated_key(&ahead.delivery_key) => {
                 format!("It waits for the delivery before it, {}.", quoted(&ahead.delivery_key, WORDS))

@@ -130,6 +130,9 @@ async fn scheduled(
     let next = position.coming_runs(schedule).next();
     if state.is_paused() {
         return Err(held());
+    } else if state.awaits_confirmation() {
+        let text = format!("The schedule waits, because {}.", crate::schedules::OVERLAP);
+        return Err(OperationError::conflict("Held", Message::new(text)));
     } else if let Some(due) = next.filter(|next| *next <= state.now) {
         let text = format!("The scheduled run of {} is due, and goes first. Try again once it has a job.", at(due));
         return Err(OperationError::try_again("RunIsDue", Message::new(text)));

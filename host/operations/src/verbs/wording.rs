@@ -147,6 +147,7 @@ fn step(plan: &Plan, step: &Step) -> String {
         }
         Effect::RecordLastRun => "The schedule catches up on the runs after the time that you gave.".to_owned(),
         Effect::ApproveQuery => "Queued jobs will use the changed query.".to_owned(),
+        Effect::AllowOverlap => "The schedule catches up on its runs, so each row is sent twice.".to_owned(),
     }
 }
 

@@ -7,7 +7,7 @@ use waybill_envelope::{FileLabel, ZIP64_FROM_BYTES};
 use waybill_rules::job::model::ClaimedJob;
 use waybill_spool::{Draft, Spool, SpoolError, SpoolFile};
 
-use super::{BuiltFile, Bundle, ChosenBuilder, origin_of, plugin_job};
+use super::{BuiltFile, Bundle, ChosenBuilder, job_to_build, origin_of};
 use crate::destination::Destination;
 use crate::destination::job_inputs::FileAsQuery;
 use crate::destination::open_query::OpenQuery;
@@ -184,7 +184,7 @@ impl Bundle {
         output: Draft,
         stop: &CancellationToken,
     ) -> Result<WrittenFile, CallError> {
-        let (plugin_job, world) = (plugin_job(destination, job)?, builder.world);
+        let (plugin_job, world) = (job_to_build(destination, job)?, builder.world);
         let mut state = self.state("build", destination, job).with_building(source, output, builder.reads_all);
         state.builtin_builder = builder.component.builtin().map(|one| one.name);
         state.source_wait = builder.source_wait;

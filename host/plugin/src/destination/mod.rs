@@ -178,12 +178,10 @@ impl Destination {
 
     /// What the placeholders for times and parameters stand for, in a job with this time and scope.
     pub fn placeholder_values(&self, at: OffsetDateTime, scope: &serde_json::Value) -> PlaceholderValues {
-        name_values::of_job(
-            at,
-            &self.rules.time_zone.clone().unwrap_or_default(),
-            scope,
-            self.version.calendar.as_ref(),
-        )
+        PlaceholderValues {
+            calendar: self.version.calendar.as_ref().map_or_default(DestinationCalendar::for_jobs),
+            ..name_values::of_job(at, &self.rules.time_zone.clone().unwrap_or_default(), scope, None)
+        }
     }
 
     /// What is needed to open a session with its server.
@@ -296,9 +294,7 @@ impl Destination {
             .into_iter()
             .filter(|warning| !(may_overlap && warning.is_overlap()))
             .map(|warning| warning.text)
-            .chain(
-                version.expected_files.iter().flat_map(|expected| schedule_warnings::of_expected_files(expected, now)),
-            )
+            .chain(version.expected_files.iter().flat_map(schedule_warnings::of_expected_files))
             .chain(version.calendar.as_ref().and_then(|calendar| calendar.warning(now)))
             .map(|warning| format!("{}: {warning}", self.name))
             .collect()

@@ -126,6 +126,7 @@ impl<T, F: Future<Output = Result<T, CallError>>, B: Fn(VecDeque<Range<u64>>) ->
 /// template with an unknown name.
 fn may_be_a_row(error: &CallError) -> bool {
     match error {
+        _ if error.is_beyond_calendar() => false,
         CallError::Failed { kind: FailureKind::Invalid, text } => !is_about_a_setting(text),
         other => matches!(other, CallError::Failed { .. } | CallError::Trapped { .. }),
     }

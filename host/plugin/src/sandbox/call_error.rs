@@ -1,6 +1,7 @@
 //! The ways in which a call into a plugin can fail.
 
 use waybill_rules::job::remedy::Remedy;
+use waybill_rules::placeholders::Calendar;
 use waybill_rules::stored_text::{PLUGIN_FAILED, PLUGIN_TRAPPED, PLUGIN_VIOLATED};
 
 /// Why a call returned no result. Texts from the plugin are bounded in length.
@@ -55,6 +56,11 @@ impl CallError {
             Self::Stopped | Self::TimedOut { .. } => {}
         }
         self
+    }
+
+    /// True if the call needed a working day beyond the end of the destination's calendar.
+    pub fn is_beyond_calendar(&self) -> bool {
+        matches!(self, Self::Failed { text, .. } if text.contains(Calendar::ENDED))
     }
 
     /// The message together with the stack trace of a trap, for the plugin's author.

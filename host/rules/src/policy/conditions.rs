@@ -31,6 +31,8 @@ pub struct Conditions {
     pub rows: Option<u64>,
     pub upload: Option<Upload>,
     pub small: Option<SmallExport>,
+    /// The last year of the destination's calendar, if the job waits because it needs a later working day.
+    pub calendar_ends_with: Option<i32>,
     pub serial: Option<i64>,
     /// The last number that its destination has used. Present only for a delivered job with a number.
     pub last_serial: Option<i64>,
@@ -85,6 +87,12 @@ impl Conditions {
     pub fn too_late(&self) -> Option<String> {
         let latest = self.not_after.filter(|latest| *latest < self.now)?;
         Some(format!("The job expired: it had to be sent by {}.", Zone::default().at(latest).strftime("%F %TZ")))
+    }
+
+    /// The job before this one in the delivery order, or else the failed one that must use its file name first.
+    pub fn job_ahead(&self) -> Option<&JobAhead> {
+        let in_order = self.order.as_ref().and_then(|order| order.ahead.as_ref());
+        in_order.or_else(|| self.name_wait.as_ref()?.failed_ahead())
     }
 
     pub fn unapproved(&self) -> Option<&SmallExport> {

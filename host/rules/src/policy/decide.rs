@@ -97,7 +97,7 @@ pub fn waits(facts: &PolicyInput<'_>, conditions: &Conditions, obstacles: &Claim
         outage = vec![WaitReason::AskedToWait { left }];
     }
     waits.extend(outage.extract_if(.., |wait| *wait != WaitReason::Unreachable { left: std::time::Duration::ZERO }));
-    let name_wait = conditions.name_wait.as_ref();
+    let name_wait = conditions.name_wait.as_ref().filter(|wait| wait.failed_ahead().is_none());
     waits.extend(
         name_wait
             .and_then(|wait| Some(WaitReason::NameTaken { sentence: wait.sentence()?, check_in: wait.check_in(now) })),
@@ -159,11 +159,12 @@ fn of_job(conditions: &Conditions, obstacles: &ClaimObstacles) -> impl Iterator<
             .filter(|small| !small.skip)
             .map(|small| WaitReason::SmallExport { why: small.why.clone() }),
         conditions.file_to_approve().map(|kept| WaitReason::Approval { sentence: kept.approval_sentence() }),
+        conditions.calendar_ends_with.map(|last_year| WaitReason::CalendarEnded { last_year }),
         in_set,
         obstacles.own_query_is_served.map(|is_served| WaitReason::QueryChanged { is_served }),
-        order
-            .and_then(|order| order.ahead.clone())
-            .map(|ahead| WaitReason::InOrder { ended_by: behind(ahead.status), ahead }),
+        conditions
+            .job_ahead()
+            .map(|ahead| WaitReason::InOrder { ended_by: behind(ahead.status), ahead: ahead.clone() }),
         order.filter(|order| order.serial_held).map(|_| WaitReason::SerialHeld),
         (!missing.is_empty()).then(|| WaitReason::Unprotected { missing: missing.clone() }),
         (records_rows && obstacles.has_only_other_bundles && missing.is_empty()).then_some(WaitReason::OtherBundle),

@@ -1,4 +1,4 @@
-//! A job's wait for a reused file name that an earlier delivery still occupies.
+//! A job's wait for a reused file name that an earlier delivery still occupies, or must use first.
 //!
 //! The oldest job that needs the name waits for the partner to take the earlier file. The others wait for that job.
 
@@ -20,7 +20,7 @@ pub(super) const UNTIL_WOKEN: Duration = Duration::from_mins(10);
 pub struct NameWait {
     /// The final name that the job needs.
     pub name: String,
-    /// The oldest job that waits for the same name, unless that is this one.
+    /// The job of the oldest delivery that must use the name before this one.
     pub ahead: Option<JobAhead>,
     /// What the job's latest attempt found in its way.
     pub file: Option<UntakenFile>,
@@ -66,6 +66,11 @@ impl UntakenFile {
 }
 
 impl NameWait {
+    /// The job ahead if it has failed, so that the wait lasts until it is retried or given up.
+    pub(super) fn failed_ahead(&self) -> Option<&JobAhead> {
+        self.ahead.as_ref().filter(|ahead| ahead.status == Status::Failed)
+    }
+
     /// Says what the job waits for, unless it only keeps its place in the line.
     pub fn sentence(&self) -> Option<String> {
         if let Some(JobAhead { delivery_key, .. }) = &self.ahead {

@@ -38,6 +38,10 @@ pub enum WaitReason {
     Approval {
         sentence: String,
     },
+    /// The job needs a working day after the last year of its destination's calendar.
+    CalendarEnded {
+        last_year: i32,
+    },
     /// An earlier file of its set is not delivered. `why` says what that file waits for.
     InSet {
         file: String,
@@ -168,6 +172,7 @@ impl WaitReason {
             Self::Rows(_) => ("rows_held", Person, After(NEXT_IN_LINE)),
             Self::SmallExport { .. } => ("small_export", Person, After(UNTIL_WOKEN)),
             Self::Approval { .. } => ("approval", Person, After(UNTIL_WOKEN)),
+            Self::CalendarEnded { .. } => ("calendar_ended", Person, After(UNTIL_WOKEN)),
             Self::InSet { ended_by, .. } => ("in_set", *ended_by, After(UNTIL_WOKEN)),
             Self::Pieces { ended_by, .. } => ("pieces", *ended_by, After(NEXT_IN_LINE)),
             Self::QueryChanged { is_served } => {
@@ -204,6 +209,7 @@ impl WaitReason {
             Self::Approval { sentence } | Self::Pieces { sentence, .. } | Self::NameTaken { sentence, .. } => {
                 sentence.clone()
             }
+            Self::CalendarEnded { last_year } => crate::calendar::end_of_calendar(*last_year),
             Self::InSet { file, why: None, .. } => format!("The job is waiting until {file} is delivered."),
             Self::InSet { file, why: Some(why), .. } => format!("The job is waiting until {file} is delivered. {why}"),
             Self::QueryChanged { is_served } => {

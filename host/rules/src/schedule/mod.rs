@@ -99,8 +99,25 @@ impl Schedule {
 
     /// What becomes of its runs on days off, or `None` if it has no days off.
     pub fn rule_for_days_off(&self) -> Option<OnDayOff> {
-        let has_days_off = self.calendar.is_some() || !self.days_off.is_empty();
-        self.on_day_off.or(has_days_off.then_some(OnDayOff::Skip))
+        let by_default = || if self.moves_monthly_runs() { OnDayOff::Auto } else { OnDayOff::Skip };
+        self.on_day_off.or_else(|| self.has_days_off().then(by_default))
+    }
+
+    /// True if it has days off, and monthly or rarer runs that move away from them by [`OnDayOff::Auto`].
+    pub fn moves_monthly_runs(&self) -> bool {
+        self.rule() == OnDayOff::Auto && self.run_times().is_ok_and(|times| times.has_monthly_runs(TRIED_FROM))
+    }
+
+    const fn has_days_off(&self) -> bool {
+        self.calendar.is_some() || !self.days_off.is_empty()
+    }
+
+    /// The rule that the search for runs applies. Without days off, the default has nothing to move.
+    fn rule(&self) -> OnDayOff {
+        match self.on_day_off.unwrap_or_default() {
+            OnDayOff::Auto if !self.has_days_off() => OnDayOff::Skip,
+            rule => rule,
+        }
     }
 
     /// The job to create now, if one is due. Its period begins at `last`, so that periods have no gaps.
@@ -163,7 +180,7 @@ impl Schedule {
         }
         if times.patterns.iter().any(|cron| times.neighbour_by(cron, TRIED_FROM, Direction::Later).is_none()) {
             let what = if times.patterns.len() == 1 { "this schedule" } else { "a pattern of this list" };
-            let skips = self.calendar.is_some() && times.on_day_off == OnDayOff::Skip;
+            let skips = self.calendar.is_some() && matches!(times.on_day_off, OnDayOff::Auto | OnDayOff::Skip);
             let hint =
                 if skips { "; to run on the calendar's weekend or days off, set `on_day_off = \"run\"`" } else { "" };
             return Err(("cron", format!("{what} would never be due{hint}")));
@@ -177,10 +194,10 @@ impl Schedule {
 
     pub(crate) fn run_times(&self) -> Result<RunTimes, CronError> {
         let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).build();
-        let (on_day_off, weekend) = (self.on_day_off.unwrap_or_default(), Calendar::default());
+        let (on_day_off, weekend) = (self.rule(), Calendar::default());
         let of_destination = self.calendar.as_ref().map(|calendar| &calendar.days_off);
         let calendar = match on_day_off {
-            OnDayOff::Skip => of_destination,
+            OnDayOff::Auto | OnDayOff::Skip => of_destination,
             OnDayOff::Before | OnDayOff::After => of_destination.or(Some(&weekend)),
             OnDayOff::Run => None,
         };
@@ -190,6 +207,7 @@ impl Schedule {
             zone: self.zone(),
             days_off: Calendar::new(calendar.into_iter().flat_map(Calendar::days_off).chain(own)),
             on_day_off,
+            weekend: if self.calendar.is_some() { Calendar::new(Vec::<String>::new()) } else { weekend },
         })
     }
 
@@ -248,7 +266,34 @@ impl Position {
 
     /// The runs that have no job yet, oldest first.
     pub fn coming_runs(&self, schedule: &Schedule) -> impl Iterator<Item = OffsetDateTime> {
-        schedule.after(self.last.map_or(self.since, |last| last.max(self.since)))
+        schedule.after(self.done_through())
+    }
+
+    /// The next run and why it must be skipped, if it exists only because a monthly run has moved, and the day that it
+    /// has moved from is already dealt with. Releases before `upgraded_at` skipped such runs.
+    pub fn outdated_move(
+        &self,
+        schedule: &Schedule,
+        upgraded_at: OffsetDateTime,
+    ) -> Option<(OffsetDateTime, &'static str)> {
+        if schedule.rule() != OnDayOff::Auto {
+            return None;
+        }
+        let run = schedule.run_times().ok()?.neighbour(self.done_through(), Direction::Later)?;
+        let why = if run.at == run.unmoved {
+            return None;
+        } else if self.last == Some(run.unmoved) {
+            "it has already taken place on the day that is now a day off"
+        } else if self.began_at < upgraded_at && run.at.min(run.unmoved) < upgraded_at {
+            "it was due before the upgrade, when a run on a day off did not move yet"
+        } else {
+            return None;
+        };
+        Some((run.at, why))
+    }
+
+    fn done_through(&self) -> OffsetDateTime {
+        self.last.map_or(self.since, |last| last.max(self.since))
     }
 
     /// The job to create now, if one is due. Its key is empty if the schedule's format cannot express its time.

@@ -55,9 +55,57 @@ fn a_moved_run_keeps_its_key_and_its_place_among_the_periods() {
         let key = schedule.due(Uuid::nil(), since, None, since + Duration::days(62)).unwrap().key;
         format!("{key} {}", periods(&schedule, since, [62 * 1440].into_iter()).join(", ").replace("T18:00+01", ""))
     };
-    assert_eq!(december(""), "202701 11-30 01-29");
+    assert_eq!(december(""), "202612 11-30 12-30, 12-30 01-29");
+    assert_eq!(december("on_day_off = 'skip'"), "202701 11-30 01-29");
     assert_eq!(december("on_day_off = 'before'"), "202612 11-30 12-30, 12-30 01-29");
     assert_eq!(december("on_day_off = 'after'"), "202612 11-30 01-04, 01-04 01-29");
+}
+
+#[test]
+fn by_default_only_a_monthly_run_moves_and_it_stays_in_its_month() {
+    let (from, to) = (datetime!(2027-02-01 0:00 UTC), datetime!(2027-06-01 0:00 UTC));
+    let bank = "calendar.days_off = ['saturday', 'sunday', '2027-03-29']";
+    for (cron, days_off, days) in [
+        ("'0 6 28 * *'", bank, "02-26 03-30 04-28 05-28"),
+        ("'0 6,18 28 2,3 *'", bank, "02-26 02-26 03-30 03-30"),
+        ("'0 6 1 5 *'", bank, "05-03"),
+        ("'0 6 14,28 2,3,4 *'", bank, "04-14 04-28"),
+        ("['0 6 14 2 *', '0 6 28 2 *']", bank, "02-15 02-26"),
+        ("'0 6 * 3 MON'", bank, "03-01 03-08 03-15 03-22"),
+        // Without a calendar, a run takes place on a weekend, but none moves there.
+        ("'0 6 28 * *'", "days_off = ['05-28']", "02-28 03-28 04-28 05-31"),
+    ] {
+        let schedule = berlin(&format!("cron = {cron}\n{days_off}"));
+        let runs: Vec<_> = schedule.after(from).take_while(|at| *at < to).collect();
+        let shown: Vec<_> = runs.iter().map(|at| at.date().to_string()[5..].to_owned()).collect();
+        assert_eq!(shown.join(" "), days, "{cron}");
+        for pair in runs.windows(2) {
+            for time in (0..).map(|step| pair[0] + Duration::hours(7 * step)).take_while(|time| *time < pair[1]) {
+                assert_eq!(
+                    (schedule.latest_through(time), schedule.after(time).next()),
+                    (Some(pair[0]), Some(pair[1]))
+                );
+            }
+        }
+    }
+    let rule = |cron: &str| berlin(&format!("cron = '{cron}'\n{bank}")).rule_for_days_off();
+    assert_eq!(["0 6 28 * *", "0 6 * * *"].map(rule), [Some(OnDayOff::Auto), Some(OnDayOff::Skip)]);
+}
+
+#[test]
+fn a_moved_run_neither_makes_up_for_the_time_before_the_upgrade_nor_repeats_a_run() {
+    let schedule = berlin("cron = '0 6 28 * *'\ncalendar.days_off = ['saturday', 'sunday']");
+    let (july, saturday, monday) =
+        (datetime!(2027-07-28 4:00 UTC), datetime!(2027-08-28 4:00 UTC), datetime!(2027-08-30 4:00 UTC));
+    let skipped = |last, upgraded_at| {
+        let position = Position { since: july, last: Some(last), began_at: july, earliest_start: None };
+        position.outdated_move(&schedule, upgraded_at).map(|(run, _)| run)
+    };
+    assert_eq!(skipped(july, saturday - Duration::HOUR), None);
+    assert_eq!(skipped(july, saturday + Duration::HOUR), Some(monday));
+    assert_eq!(skipped(saturday, july), Some(monday));
+    // A run that did not move is made up after an upgrade, as after any downtime.
+    assert_eq!(skipped(monday, datetime!(2027-10-01 0:00 UTC)), None);
 }
 
 /// Cairo changes its clocks on a Friday at midnight, and Berlin on a Sunday at two.

@@ -85,6 +85,7 @@ pub enum Effect {
     ConfirmLedger,
     RecordLastRun,
     ApproveQuery,
+    AllowOverlap,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -41,6 +41,7 @@ pub enum Statement {
     LedgerIsComplete,
     LastRun,
     NewQuery,
+    AllowOverlap,
 }
 
 pub fn resume(waits: &Waits, statement: Statement) -> Plan {
@@ -68,6 +69,7 @@ pub fn resume(waits: &Waits, statement: Statement) -> Plan {
         Statement::LedgerIsComplete => vec![own(Effect::ConfirmLedger)],
         Statement::LastRun => vec![own(Effect::RecordLastRun)],
         Statement::NewQuery => vec![own(Effect::ApproveQuery)],
+        Statement::AllowOverlap => vec![own(Effect::AllowOverlap)],
     };
     let goes_on = |one: &&Destination| {
         steps.iter().any(|step| step.subject == one.id && (one.is_enabled || step.effect == Effect::Enable))

@@ -57,6 +57,9 @@ struct Statement {
     /// Allow a schedule's queued jobs to use a query that changed after they were created.
     #[arg(long, groups = ["one", "runs"])]
     new_query: bool,
+    /// Let a schedule send the rows that an earlier schedule sends too.
+    #[arg(long, groups = ["one", "runs"])]
+    allow_overlap: bool,
     /// The schedule that the confirmation is about. Not needed if there is only one.
     #[arg(long, value_name = "NAME", requires = "runs")]
     schedule: Option<String>,
@@ -65,9 +68,10 @@ struct Statement {
 impl Resume {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let Self { destination, reason, dry_run, confirm, tenant, by, statement } = self;
-        let Statement { answer, rows_complete, anyway, last_run, exactly, new_query, schedule } = statement;
+        let Statement { answer, rows_complete, anyway, last_run, exactly, new_query, allow_overlap, schedule } =
+            statement;
         let session = backend.open(Role::Api, &tenant, (!dry_run).then_some(&by)).await?;
-        let is_statement = answer.is_some() || rows_complete || last_run.is_some() || new_query;
+        let is_statement = answer.is_some() || rows_complete || last_run.is_some() || new_query || allow_overlap;
         let answer = answer.map(|word| if word == "yes" { YesOrNo::Yes } else { YesOrNo::No });
         let (reason, confirm) = (reason.map(Words), confirm.code);
         let mut request = api::Resume {
@@ -79,6 +83,7 @@ impl Resume {
             last_run,
             exactly,
             new_query,
+            allow_overlap,
             schedule,
             dry_run,
             confirm,

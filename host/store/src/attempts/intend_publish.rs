@@ -79,7 +79,7 @@ pub async fn intend_publish_with(
                      SET publish_intended_at = clock_timestamp()
                      WHERE id = $1 AND attempt_id = $2 AND status = (SELECT 'Delivering') AND publish_intended_at IS NULL
                        AND NOT EXISTS (SELECT FROM earlier WHERE earlier.status = 'Completed')
-                       AND (replaces_job_id IS NULL OR NOT is_overtaken(export_jobs))
+                       AND NOT is_overtaken(export_jobs)
                        AND NOT EXISTS (SELECT FROM deliveries AS key
                                        WHERE (key.tenant_id, key.delivery_key) = (export_jobs.tenant_id, export_jobs.delivery_key)
                                          AND key.not_after < clock_timestamp()

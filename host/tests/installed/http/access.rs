@@ -21,7 +21,7 @@ const NEEDS: [(&str, &str); 9] = [
     ("creator", "job.create job.send_file destination.run_now"),
     (
         "operator",
-        "action.give_up action.resume answer.dismiss answer.fetch row.skip row.confirm row.balance row.decide job.give_up job.dismiss job.cancel_many job.approve job.remove_file job.release destination.state_serial schedule.resume schedule.send_period schedule.skip_period schedule.approve_query job.edit job.cancel job.look destination.pause destination.retire destination.enable destination.resume destination.check destination.try_query destination.preview destination.search access.audit access.export_audit",
+        "action.give_up action.resume answer.dismiss answer.fetch row.skip row.confirm row.balance row.decide job.give_up job.dismiss job.cancel_many job.approve job.remove_file job.release destination.state_serial schedule.resume schedule.allow_overlap schedule.send_period schedule.skip_period schedule.approve_query job.edit job.cancel job.look destination.pause destination.retire destination.enable destination.resume destination.check destination.try_query destination.preview destination.search access.audit access.export_audit",
     ),
     ("operator*", "outbox.replay notify.test installation.acknowledge"),
     (

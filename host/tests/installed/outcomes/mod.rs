@@ -8,6 +8,7 @@ mod destination_rules;
 mod evidence;
 mod missing_files;
 mod names;
+mod oldest_first;
 mod order;
 mod power_failure;
 mod quotes;

@@ -2,6 +2,8 @@
 
 mod calendars;
 mod clashes;
+mod days_off;
+mod overlaps;
 mod period_changes;
 pub mod periods;
 mod run_now;

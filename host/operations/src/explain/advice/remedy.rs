@@ -323,6 +323,8 @@ fn unsent(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
         )),
         _ if record.family.jobs().len() > 1 => replace(record, steps),
         (None, _) => Some(steps.create("If the file is still needed, create a new job.")),
+        (Some("overtaken"), _) => super::way_out(record)
+            .map(|end| ("The partner has a newer file, so give this one up.".to_owned(), Some(end))),
         (Some("too_late"), _) => Some(steps.create("If the partner still wants the file, create a new job.")),
         (Some(_), _) => Some(steps.create("Fix that, then create a new job with another key.")),
     }

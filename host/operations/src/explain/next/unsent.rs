@@ -34,6 +34,9 @@ pub(super) fn rejected(job: &Job, family: &Family) -> Vec<Step> {
         });
         return fix.into_iter().chain([look_at_original(job)]).chain(replace(job, family)).collect();
     }
+    if code == Some("overtaken") {
+        return Vec::new();
+    }
     let used_up = format!(
         "Nothing was sent, but the delivery key {} cannot be reused, because a rejected job cannot be edited or \
          retried.",
