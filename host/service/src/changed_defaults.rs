@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use waybill_bundle::{ComponentFile, Manifest};
 use waybill_plugin::{Bundle, Destination};
 use waybill_rules::rows::DELIVERED_UNTIL;
-use waybill_rules::schedule::PERIOD;
+use waybill_rules::schedule::{PERIOD, Schedule};
 
 /// A built-in builder with its settings.
 type Build<'a> = (&'static str, BTreeMap<&'a str, &'a str>);
@@ -16,7 +16,8 @@ type Build<'a> = (&'static str, BTreeMap<&'a str, &'a str>);
 pub(crate) fn of_bundle(bundle: &Bundle) -> Vec<String> {
     let of_destination = |destination: &Destination| {
         let of_builds = builds(&bundle.manifest, destination).into_iter().flat_map(|one| of_values(destination, &one));
-        of_rows(destination).into_iter().chain(of_builds).flatten().collect::<Vec<_>>()
+        let of_jobs = of_rows(destination).into_iter().chain(of_times(&bundle.manifest, destination));
+        of_jobs.chain(of_builds).flatten().collect::<Vec<_>>()
     };
     let notes: BTreeSet<_> = bundle.destinations.iter().flat_map(|one| of_destination(one)).collect();
     notes.into_iter().map(str::to_owned).collect()
@@ -41,6 +42,29 @@ fn of_rows(destination: &Destination) -> [Option<&'static str>; 3] {
         (version.rows.withholds() && !destination.rules.schedules.is_empty()).then_some(
             "If it has never had a job or a skip, its first scheduled file now waits for a decision. To let it go, run \
              `waybill partner resume NAME --rows-complete --reason WHY`.",
+        ),
+    ]
+}
+
+fn of_times(manifest: &Manifest, destination: &Destination) -> [Option<&'static str>; 4] {
+    let (version, [start, _]) = (destination.version(), PERIOD);
+    let moves_files = version.expected_files.as_ref().is_some_and(|files| files.times().moves_monthly_runs());
+    [
+        (moves_files || destination.rules.schedules.iter().any(Schedule::moves_monthly_runs)).then_some(
+            "A monthly or rarer run or expected file now moves from a day off to a working day. To leave it out instead, \
+             set `on_day_off = \"skip\"` beside its times.",
+        ),
+        version.calendar.as_ref().and_then(|calendar| calendar.last_year).map(|_| {
+            "A job now waits if it needs a working day after the last year in the calendar's file. To let it go on \
+             without holidays, add the line `2099-12-25` to that file."
+        }),
+        (manifest.contract.names_reused && !destination.rules.in_order).then_some(
+            "Files under a reused name are now sent oldest first, so a failed one can hold back later ones until you \
+             retry it or give it up.",
+        ),
+        version.parameters.iter().any(|name| name == start).then_some(
+            "A period's build now waits up to five minutes for open transactions, so leave room before a deadline. Run \
+             `waybill partner check NAME`, which tells whether its time column must name its zone.",
         ),
     ]
 }
