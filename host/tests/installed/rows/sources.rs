@@ -162,6 +162,23 @@ async fn a_period_is_not_compared_with_a_column_that_is_filled_in_an_earlier_zon
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_warning_about_late_rows_is_left_out_where_the_balance_finds_them() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "scope = ['period_start']").await?;
+    sql(&acme, "ALTER TABLE source.payments ALTER at TYPE timestamp");
+    acme.edit(DESTINATIONS, "[[destination]]", "[[destination]]\ntime_zone = 'Europe/Berlin'");
+    acme.edit(DESTINATIONS, "ORDER BY id", "WHERE at >= :period_start::timestamptz ORDER BY id");
+    let host = acme.host().await?;
+    acme.becomes(&acme.create("a --scope period_start=2020-01-01T00:00:00Z"), "Completed").await?;
+    for command in ["waybill partner check acme", "waybill doctor || true"] {
+        acme.run(command).says(0, &["has no time zone"]);
+    }
+    let _host = super::edited(&acme, host, ":period_start", ":delivered_until").await?;
+    acme.becomes(&acme.create("b --scope period_start=2020-01-01T00:00:00Z"), "Completed").await?;
+    acme.run("waybill partner check acme; waybill doctor").omits(&["has no time zone"]);
+    Ok(())
+}
+
 /// The servers are the primary and the secondary of a replication group, and have the row 1.
 async fn reading_a_secondary() -> anyhow::Result<(SftpPartner, MysqlServer, MysqlServer, Process)> {
     let (acme, [primary, secondary]) = (SftpPartner::new(&[KEEPS]).await?, MysqlServer::group().await?);

@@ -39,6 +39,7 @@ async fn sch_02_the_gap_between_two_merged_schedules_is_an_open_period() -> anyh
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     let both = format!("{NEVER_AGAIN}{OFTEN}");
     change(&acme, NEVER_AGAIN, &both, "often").await?;
+    acme.ok("waybill partner resume acme --schedule often --allow-overlap --reason test");
     more_files(&acme, 1).await?;
     change(&acme, &both, &NEVER_AGAIN.replace("rare", "joined"), "joined").await?;
 
