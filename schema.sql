@@ -576,6 +576,25 @@ CREATE INDEX ix_awaited_results_due ON awaited_results USING btree (destination_
 ALTER TABLE awaited_results ADD CONSTRAINT awaited_results_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
 ALTER TABLE awaited_results ADD CONSTRAINT awaited_results_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
 
+-- The jobs whose attempt needed a working day beyond the end of their destination's calendar.
+CREATE TABLE calendar_waits (
+    -- The job.
+    job_id uuid NOT NULL,
+    -- The job's version in that attempt. An edit ends the wait.
+    job_version integer NOT NULL,
+    -- Its destination.
+    destination_id uuid NOT NULL,
+    -- The digest of the destination's version in that attempt. The job waits only while that version is active.
+    destination_version text NOT NULL,
+    -- The last year that the calendar covers.
+    last_year integer NOT NULL
+);
+ALTER TABLE calendar_waits ADD CONSTRAINT calendar_waits_pkey PRIMARY KEY (job_id);
+ALTER TABLE calendar_waits ADD CONSTRAINT calendar_waits_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+ALTER TABLE calendar_waits ADD CONSTRAINT calendar_waits_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
+GRANT SELECT ON calendar_waits TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
 -- Every cancellation that was asked for, with what was found under the row's lock and what came of it. Append-only.
 CREATE TABLE cancellation_requests (
     -- The tenant; request ids are unique in it.
@@ -910,6 +929,29 @@ GRANT UPDATE (enabled, attention_since, attention_why, paused_until, pause_failu
 GRANT UPDATE (name, revision, manifest, contract, rules, digests, endpoint, attention_since, attention_why,
     paused_until, pause_failures, probe_job_id, updated_at, paused_at, probe_until, tenant_name) ON destinations TO
     waybill_worker;
+
+-- The mount on which each machine has found a destination's directory. Without that mount, the directory is
+-- unreachable.
+CREATE TABLE directory_mounts (
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- The machine's host name. A directory may be a share on one machine and local on another.
+    machine text NOT NULL,
+    -- The destination's path at that time. The row does not apply to another path.
+    path text NOT NULL,
+    -- Where the file system that holds the directory was mounted.
+    mount_point text NOT NULL,
+    -- True if nothing was mounted there when the machine last opened the directory.
+    is_missing boolean NOT NULL
+);
+ALTER TABLE directory_mounts ADD CONSTRAINT directory_mounts_pkey PRIMARY KEY (destination_id, machine);
+GRANT DELETE ON directory_mounts TO waybill_api;
+GRANT INSERT (destination_id, machine, path, mount_point, is_missing) ON directory_mounts TO waybill_api,
+    waybill_corrector, waybill_reconciler, waybill_recovery, waybill_worker;
+GRANT SELECT ON directory_mounts TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
+    waybill_recovery, waybill_worker;
+GRANT UPDATE (path, mount_point, is_missing) ON directory_mounts TO waybill_api, waybill_corrector, waybill_reconciler,
+    waybill_recovery, waybill_worker;
 
 -- Where the stream of events begins and ends.
 CREATE TABLE event_stream (
@@ -1808,6 +1850,26 @@ CREATE TABLE pending_verdicts (
 ALTER TABLE pending_verdicts ADD CONSTRAINT pending_verdicts_pkey PRIMARY KEY (job_id);
 ALTER TABLE pending_verdicts ADD CONSTRAINT pending_verdicts_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
 
+-- The jobs that wait for transactions which were open in a source at the end of their period, and those that were built
+-- without them.
+CREATE TABLE period_waits (
+    -- The job.
+    job_id uuid NOT NULL,
+    -- The job's destination.
+    destination_id uuid NOT NULL,
+    -- When the job first waited.
+    since timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- Maps each source to the highest transaction id that the job waits for, among the transactions whose start the
+    -- query's database role cannot see.
+    last_writers jsonb NOT NULL,
+    -- The job's latest file was built while such a transaction was still open, so it may lack rows.
+    has_run_out boolean DEFAULT false NOT NULL
+);
+ALTER TABLE period_waits ADD CONSTRAINT period_waits_pkey PRIMARY KEY (job_id);
+CREATE INDEX period_waits_run_out ON period_waits USING btree (destination_id) WHERE has_run_out;
+ALTER TABLE period_waits ADD CONSTRAINT period_waits_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+ALTER TABLE period_waits ADD CONSTRAINT period_waits_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
+
 -- Each row tracks a delivery that needs attention, or an expected file that got no job, whose state is missing. The
 -- delivery's present state is not stored here, but computed by delivery_state.
 CREATE TABLE problems (
@@ -1950,7 +2012,9 @@ CREATE TABLE removed_schedules (
     -- When it was removed.
     removed_at timestamp with time zone DEFAULT transaction_timestamp() NOT NULL,
     -- A person has stated that the time after its last period needs no file.
-    closed boolean DEFAULT false NOT NULL
+    closed boolean DEFAULT false NOT NULL,
+    -- As in schedules.
+    overlap text
 );
 ALTER TABLE removed_schedules ADD CONSTRAINT removed_schedules_pkey PRIMARY KEY (chain);
 CREATE INDEX ix_removed_schedules_destination ON removed_schedules USING btree (destination_id);
@@ -2340,9 +2404,10 @@ CREATE TABLE row_records (
     sources text[] DEFAULT '{}'::text[] NOT NULL,
     -- The types of the key's columns, as far as they decide how a key is spelt.
     key_type text,
-    -- What a person must answer before jobs go on: other_source, other_key_type, purged or takeover.
+    -- What a person must decide before jobs go on: other_source, other_key_type, purged, takeover or first_file.
     question text,
-    -- The new source, the new type, the digest of the new scope, or the id of the earlier destination.
+    -- The new source, the new type, the digest of the new scope, the id of the earlier destination, or the number of
+    -- rows that the first build has found.
     question_about text,
     -- If a person's answer has set the ledger aside, as for another receiver or source, this is the name of its query.
     former_query text,
@@ -2360,6 +2425,9 @@ CREATE TABLE row_records (
     last_answer boolean,
     -- For each column of find_by, the time since which its values are recorded.
     searchable_since jsonb,
+    -- When an empty build, or a person's job or decision, first showed that the ledger may be used. While it is null, a
+    -- scheduled job sends no rows.
+    confirmed_at timestamp with time zone,
     -- A balance has found that a wider period changes the rows of the queries with this digest, as with sums. They are
     -- not balanced.
     unbalanced_query text,
@@ -2462,7 +2530,11 @@ CREATE TABLE schedules (
     left_out text,
     -- It is set if the schedule's own times give several runs the same file name. That needs attention until another
     -- version is active.
-    repeated_clash text
+    repeated_clash text,
+    -- Why the schedule runs even if an earlier one exports the same rows. A person has confirmed that (allowed), or it
+    -- already did so before version 0.8.0 (inherited). If it is null, such a schedule waits.
+    overlap text,
+    CONSTRAINT ck_schedules_overlap CHECK ((overlap = ANY (ARRAY['allowed'::text, 'inherited'::text])))
 );
 ALTER TABLE schedules ADD CONSTRAINT schedules_chain_key UNIQUE (chain);
 ALTER TABLE schedules ADD CONSTRAINT schedules_pkey PRIMARY KEY (destination_id, name);
