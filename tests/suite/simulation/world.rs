@@ -144,7 +144,7 @@ impl World {
                 if built.is_ok() {
                     taken.finish(None).await?;
                 }
-                taken.wait().is_none().then_some(built)
+                taken.wait().await?.is_none().then_some(built)
             }
         };
         self.steps.push(format!("  job {job}: {luck:?}, built {built:?}"));
