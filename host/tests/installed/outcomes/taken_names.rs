@@ -74,6 +74,8 @@ async fn the_wait_for_a_name_also_applies_to_trigger_files_and_replacements_and_
     acme.server.once(When::Before, Action::Write, Fault::Cut);
     let failed = acme.create("a --scope n=1");
     acme.becomes(&failed, "Failed/NotDelivered").await?;
+    // Until someone decides about the failed job, no newer file gets its name.
+    acme.run(&format!("waybill job cancel {failed} --reason later")).says(4, &["AlreadyEnded"]);
     acme.delivered("b --scope n=2").await?;
 
     // The one later check of the failed job may have seen the second file. The retry then needs `--file-removed`.

@@ -177,7 +177,7 @@ async fn schedules_that_overlap_repeat_a_key_or_mix_day_and_weekday_get_a_warnin
     acme.run("waybill plugin inspect partners/acme").says(0, &warnings);
     let host = acme.serve(&["acme"]).await?;
     assert!(warnings.iter().all(|warning| host.log().contains(warning)), "{}", host.log());
-    acme.run("waybill doctor").says(4, &warnings).says(4, &["schedules_overlap"]);
+    acme.run("waybill doctor").says(4, &warnings[1..]).says(4, &["schedules_overlap", "hourly waits"]);
     acme.run("waybill partner show acme").says(0, &warnings);
     for warning in warnings {
         schedules_with(&acme, "acme", warning).await?;
