@@ -59,8 +59,8 @@ impl SchedulesAndVersions {
             check_at(
                 AttentionKind::SchedulesOverlap,
                 self.overlaps(),
-                "Keep one schedule and list all the times in its `cron`, or let both run with `waybill partner resume \
-                 NAME --schedule NAME --allow-overlap --reason WHY`.",
+                "Keep one schedule in destinations.toml, and give its `cron` a list of all the times. If the partner \
+                 wants each row twice, run `waybill partner resume NAME --schedule NAME --allow-overlap --reason WHY`.",
             ),
             check_at(
                 AttentionKind::ScheduleWarnings,

@@ -32,8 +32,8 @@ async fn a_second_schedule_for_the_same_rows_waits_for_a_confirmation_and_then_c
     acme.database.pass("2 days").await?;
     acme.completes(2).await?;
     assert_eq!((acme.count("export_jobs"), evening_files(&acme)), (2, 0));
-    acme.until("waybill status", "evening waits").await?.says(4, &["--allow-overlap"]);
-    acme.run("waybill doctor").omits(&["PROBLEM schedule_overdue"]);
+    acme.until("waybill status", "evening waits").await?.says(4, &["Keep one schedule"]);
+    acme.run("waybill doctor").says(4, &["--allow-overlap"]).omits(&["PROBLEM schedule_overdue"]);
     acme.admin.get("/partners/acme?tab=schedule").is(200, &["Send the rows twice"]);
     acme.run("waybill partner run acme --schedule evening").says(4, &["--allow-overlap"]);
     assert!(acme.run("waybill partner resume acme").said.contains("Still waiting: the schedule evening"));
