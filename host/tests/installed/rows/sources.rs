@@ -6,6 +6,7 @@ use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::switchover::Pair;
 use waybill_tests::{Database, MysqlServer, Process, SftpPartner, wait};
 
+use super::status::quiet;
 use super::{DESTINATIONS, ids, next_file, payments, sql};
 
 const BY_PERIOD: &str =
@@ -75,7 +76,7 @@ async fn neither_a_period_nor_the_watermark_passes_what_a_standby_has_replayed()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_period_waits_for_a_transaction_that_spans_its_end_and_for_no_later_one() -> anyhow::Result<()> {
-    let (acme, shop) = (SftpPartner::new(&[KEEPS]).await?, shop().await?);
+    let (acme, shop) = (quiet(SftpPartner::new(&[KEEPS]).await?), shop().await?);
     acme.set_query(BY_PERIOD);
     acme.rule("acme", "scope = ['period_start', 'period_end']");
     read_from(&acme, &shop.url());
@@ -102,7 +103,7 @@ async fn a_period_waits_for_a_transaction_that_spans_its_end_and_for_no_later_on
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_period_is_built_and_reported_if_a_transaction_outlasts_five_minutes() -> anyhow::Result<()> {
-    let (acme, shop) = (SftpPartner::new(&[KEEPS]).await?, shop().await?);
+    let (acme, shop) = (quiet(SftpPartner::new(&[KEEPS]).await?), shop().await?);
     acme.set_query(BY_PERIOD);
     acme.rule("acme", "scope = ['period_start', 'period_end']");
     read_from(&acme, &as_reader(&shop));
@@ -118,7 +119,7 @@ async fn a_period_is_built_and_reported_if_a_transaction_outlasts_five_minutes()
     // The report outlasts the transaction, and the next build.
     spanning.commit().await?;
     acme.becomes(&create_period(&acme, &shop, "b"), "Completed").await?;
-    acme.run("waybill status").says(4, &["May lack rows", "2020-01-01T00:00:00Z"]);
+    acme.run("waybill status").says(4, &["May lack rows", "from 1 January 2020"]);
     acme.run("waybill doctor").says(4, &["period_may_lack_rows", "waybill partner balance"]);
     acme.ok("waybill doctor snooze period_may_lack_rows --for 100y --reason 'sent by hand'; waybill status");
     Ok(())
@@ -126,9 +127,9 @@ async fn a_period_is_built_and_reported_if_a_transaction_outlasts_five_minutes()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn nothing_is_sent_while_row_level_security_has_no_policy_for_the_role() -> anyhow::Result<()> {
-    let (acme, shop) = (SftpPartner::new(&[KEEPS]).await?, shop().await?);
+    let (acme, shop) = (quiet(SftpPartner::new(&[KEEPS]).await?), shop().await?);
     acme.set_query("SELECT id FROM payments");
-    acme.edit(DESTINATIONS, "all_rows = true", "all_rows = true\nrow_key = ['id']");
+    acme.edit(DESTINATIONS, "all_rows = true", "all_rows = true\nrow_key = ['id']\nsend = 'once'");
     read_from(&acme, &as_reader(&shop));
     let (_host, pool) = (acme.host().await?, shop.admin().await?);
     assert_eq!(next_file(&acme, "a").await?, [1]);
@@ -181,7 +182,7 @@ async fn a_warning_about_late_rows_is_left_out_where_the_balance_finds_them() ->
 
 /// The servers are the primary and the secondary of a replication group, and have the row 1.
 async fn reading_a_secondary() -> anyhow::Result<(SftpPartner, MysqlServer, MysqlServer, Process)> {
-    let (acme, [primary, secondary]) = (SftpPartner::new(&[KEEPS]).await?, MysqlServer::group().await?);
+    let (acme, [primary, secondary]) = (quiet(SftpPartner::new(&[KEEPS]).await?), MysqlServer::group().await?);
     primary.sql("CREATE TABLE payments (id int PRIMARY KEY); INSERT INTO payments VALUES (1)").await?;
     secondary.sql("SET group_replication_consistency = 'BEFORE'; SELECT * FROM payments").await?;
     acme.set_query("SELECT id FROM payments ORDER BY id");
