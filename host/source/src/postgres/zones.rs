@@ -68,7 +68,8 @@ fn column_after_start(bound: &BoundQuery) -> Option<String> {
     let next = after.strip_prefix("tz").unwrap_or(after).split_whitespace().next();
     let is_alone = ["where", "and"].contains(&rest.split_whitespace().next_back()?)
         && next.is_none_or(|word| ["and", "order", "group", ")"].contains(&word));
-    Some(column.rsplit('.').next()?.trim_matches(['(', '"']).to_owned()).filter(|_| is_alone)
+    let name = column.rsplit('.').next()?.trim_matches(['(', '"']);
+    is_alone.then(|| name.to_owned())
 }
 
 #[cfg(test)]
