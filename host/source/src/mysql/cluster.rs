@@ -19,7 +19,8 @@ impl Cluster {
     /// After this statement, a transaction of the session begins only when the member has caught up.
     pub const fn consistency(self) -> &'static str {
         match self {
-            Self::Galera => "SET SESSION wsrep_sync_wait = 1",
+            // A session with dirty reads never waits.
+            Self::Galera => "SET SESSION wsrep_sync_wait = 1, wsrep_dirty_reads = OFF",
             Self::Group => "SET SESSION group_replication_consistency = 'BEFORE'",
         }
     }
