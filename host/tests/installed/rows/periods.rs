@@ -46,7 +46,7 @@ async fn a_row_that_missed_its_period_is_found_and_sent_but_not_those_of_other_p
 
     book(&acme, 3, 3);
     let _host = after(&acme, host, "25 hours").await?;
-    acme.until("waybill status", "partner balance acme --send").await?;
+    acme.until("waybill status", "missed rows").await?;
     assert_eq!(file_of(&acme, 6).await?, [""; 0]);
     acme.ok("waybill partner balance acme --send --reason 'committed late'").says(0, &["1 row"]);
     // A balance that does not reach the row must not take it for withdrawn.

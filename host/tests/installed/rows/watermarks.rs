@@ -72,7 +72,8 @@ const RELEASE_AFTER_A_LONG_HOLD: &str = "INSERT INTO source.payments VALUES (3, 
 
 /// Lets a day or more pass, and waits for the balance that is then due.
 async fn next_balance(acme: &SftpPartner, host: Process, interval: &str) -> anyhow::Result<Process> {
-    let last = || acme.ok("waybill partner show acme --json").json()["record_of_rows"]["balanced_at"].clone();
+    let last =
+        || acme.ok("waybill partner show acme --json").json()["destination"]["record_of_rows"]["balanced_at"].clone();
     let before = last();
     let host = after(acme, host, interval).await?;
     wait::until("a balance has run", async || Ok((last() != before).then_some(()))).await?;
@@ -89,7 +90,7 @@ async fn a_payment_that_is_released_after_a_long_hold_is_found_without_a_setting
 
     sql(&acme, RELEASE_AFTER_A_LONG_HOLD);
     let _host = next_balance(&acme, host, "25 hours").await?;
-    acme.run("waybill status").says(4, &["partner balance acme --send"]);
+    acme.run("waybill status").says(4, &["missed rows"]);
     assert_eq!(next_file(&acme, "b").await?, [0; 0]);
     acme.ok("waybill partner balance acme --send --reason released");
     assert_eq!(next_file(&acme, "c").await?, [3]);
@@ -106,7 +107,7 @@ async fn a_short_balance_limits_only_the_daily_run() -> anyhow::Result<()> {
     let host = next_balance(&acme, host, "25 hours").await?;
     acme.until("waybill status", GREEN).await?;
     let _host = next_balance(&acme, host, "6 days").await?;
-    acme.run("waybill status").says(4, &["partner balance acme --send"]);
+    acme.run("waybill status").says(4, &["missed rows"]);
     Ok(())
 }
 
@@ -125,7 +126,7 @@ async fn a_full_balance_that_cannot_finish_is_reported_once_and_recent_rows_are_
 
     sql(&acme, "INSERT INTO source.payments VALUES (4, 10, now() - interval '20 days')");
     let _host = next_balance(&acme, host, "25 hours").await?;
-    acme.run("waybill status").says(4, &["the full one cannot finish", "partner balance acme --send"]);
+    acme.run("waybill status").says(4, &["the full one cannot finish", "missed rows"]);
     sql(&acme, "DELETE FROM source.payments WHERE id > 2");
     acme.ok("waybill partner balance acme --back 100y");
     acme.until("waybill status", GREEN).await.map(drop)
