@@ -71,7 +71,7 @@ GRANT EXECUTE ON FUNCTION delivered_until TO waybill_api, waybill_worker;
 CREATE FUNCTION start_of_owed_periods(of_ledger integer, scope bytea) RETURNS timestamptz
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 BEGIN
-    -- A build that has read only its own period has 1970 as `since`. Its owed rows wait for a retry of that period.
+    -- If `since` is 1970, the start of the batch's period is not known. Its owed rows wait for a retry or a decision.
     RETURN (
         SELECT min(since)
         FROM row_batches AS origin
@@ -85,8 +85,8 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION start_of_owed_periods IS
-    'Returns the :period_start with which a query finds the rows that a balance has found and that are now due, or '
-    'null if there are none.';
+    'Returns the :period_start with which a query finds the owed rows that need no decision, or null if there are '
+    'none.';
 GRANT EXECUTE ON FUNCTION start_of_owed_periods TO waybill_api, waybill_worker;
 
 CREATE FUNCTION is_balanced_daily(destination uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$

@@ -68,13 +68,20 @@ BEGIN
               -- Most jobs have simply completed, which is much quicker to test.
               AND CASE
                   WHEN (SELECT status = 'Completed' FROM export_jobs WHERE id = batch.job_id) THEN true
-                  ELSE batch_has_arrived(batch)
+                  WHEN batch_has_arrived(batch) THEN true
+                  -- Later files take the rows of one that was too small or has failed, unless a person gives it up.
+                  WHEN is_whole THEN EXISTS (SELECT FROM small_exports WHERE job_id = batch.job_id AND skip) OR (
+                      SELECT bool_and(closed_at IS NOT NULL AND dismissed_by IS NULL)
+                      FROM export_jobs AS job
+                      JOIN problems USING (tenant_id, delivery_key)
+                      WHERE job.id = batch.job_id AND job.status = 'Failed'
+                  )
               END
         )
     );
 END $$;
 COMMENT ON FUNCTION delivered_periods IS
-    'Returns the `periods` of one scope whose files have arrived, or had nothing to send. A balance checks those that '
+    'Returns the `periods` of one scope whose rows have arrived, or that had none. A balance checks those that '
     'have ended between `back_to` and `now`, unless they began before `complete_since`, which a purge sets.';
 GRANT EXECUTE ON FUNCTION delivered_periods TO waybill_worker;
 

@@ -114,9 +114,12 @@ BEGIN
                        min(one.since), delivered_until(ledger.id, scope),
                        (query_runs #>> ARRAY[ledger.query, 'since'])::timestamptz
                    )
-                   WHEN of_job IS NULL THEN 'epoch'
                    ELSE coalesce(
-                       least(min(nullif(one.since, 'epoch')), start_of_owed_periods(ledger.id, scope)), 'epoch'
+                       least(
+                           min(nullif(one.since, 'epoch')), (query_runs #>> ARRAY[ledger.query, 'since'])::timestamptz,
+                           CASE WHEN of_job IS NOT NULL THEN start_of_owed_periods(ledger.id, scope) END
+                       ),
+                       'epoch'
                    )
                END,
                -- covers_until: the watermark may move only if the query returns everything up to that time, or rows
@@ -180,7 +183,7 @@ COMMENT ON FUNCTION begin_rows IS
     'Makes the rows of files that did not arrive owed again, and begins a batch for each query in query_runs. That '
     'maps a query''s name to how it will be run: `scope` (its parameters apart from the period), `covers` (true if it '
     'returns everything that has become due since :delivered_until, so that it can advance the watermark), '
-    '`period_end`, `lower_bound` and `period` (as in row_batches), and `since` (the job''s own :delivered_until). A '
+    '`period_end`, `lower_bound` and `period` (as in row_batches), and `since` (the job''s own lower bound). A '
     'build passes of_job and its attempt. A skip passes `person`, the reason `why`, and the time_limit within which it '
     'must finish. caller_rules are the row rules of the caller''s bundle. The result is Begun, with the batch of each '
     'query, or one of these codes. Again: call it again. OtherRules: the active version has other row rules. NotOwner: '

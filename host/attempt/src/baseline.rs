@@ -3,6 +3,8 @@
 //! It is observed after the authorization to send (cutoff 2), and recorded before anything is sent. Later observations
 //! are compared with it to tell whether this attempt's file has arrived.
 
+use std::time::Duration;
+
 use tokio_util::sync::CancellationToken;
 use waybill_remote::{Names, Session};
 use waybill_rules::job::evidence::{Evidence, Receipt};
@@ -18,6 +20,8 @@ use super::record::{AttemptEnd, AttemptRecord, DeliveryResult};
 use super::{acknowledgments, name_check, old_acknowledgment};
 
 const MOST_ASKED_WAITS: usize = 3;
+/// Servers give modification times in whole seconds.
+const TIME_RESOLUTION: Duration = Duration::from_secs(1);
 
 /// The recorded baseline, and what it allows.
 pub(super) struct Baseline {
@@ -89,6 +93,9 @@ pub(super) async fn take(
             if let Some(name) = existing_auxiliary_file(session, &prepared.names).await {
                 return Err(never_sent(record, auxiliary_name_taken(context, name)).await);
             }
+            if may_look_unchanged(&seen.observation, &prepared.expected) {
+                tokio::time::sleep(TIME_RESOLUTION).await;
+            }
             let is_same = |other: &Option<FileFacts>| {
                 other.as_ref().is_some_and(|other| other.sha256 == prepared.expected.sha256)
             };
@@ -111,6 +118,12 @@ pub(super) async fn take(
         }
         SendDecision::CannotTell => Err(never_sent(record, seen.cause()).await),
     }
+}
+
+/// True if only a later modification time can show that our file has replaced the one that is there.
+fn may_look_unchanged(there: &Listing, ours: &FileFacts) -> bool {
+    matches!(&there.found, Found::Present(entry) if entry.bytes == Some(ours.bytes))
+        && there.sha256.is_none_or(|sha256| sha256 == ours.sha256)
 }
 
 /// Finds an existing file under the name of an auxiliary file that follows the data. Ours could not be written then,

@@ -28,7 +28,9 @@ pub(crate) fn asked(parameters: &[String], scope: &Value) -> AskedQuery {
         .filter(|name| *name != DELIVERED_UNTIL && !PERIOD.contains(name))
         .map(|name| (name, text(name)))
         .collect();
+    let period = text(start).filter(|_| uses(start) && !uses(DELIVERED_UNTIL)).map(|first| (first, text(end)));
     AskedQuery {
+        since: period.as_ref().map_or_else(|| time(DELIVERED_UNTIL), |(first, _)| Some(Bound::parse(first)?.at)),
         scope: serde_json::json!(others.into_iter().collect::<Vec<_>>()).to_string(),
         covers: uses(DELIVERED_UNTIL) && uses(end) == period_end.is_some(),
         lower_bound: match (uses(DELIVERED_UNTIL), uses(start)) {
@@ -36,9 +38,8 @@ pub(crate) fn asked(parameters: &[String], scope: &Value) -> AskedQuery {
             (false, true) => LowerBound::Period,
             (false, false) => LowerBound::None,
         },
-        period: text(start).filter(|_| uses(start) && !uses(DELIVERED_UNTIL)).map(|first| (first, text(end))),
+        period,
         period_end,
-        since: time(DELIVERED_UNTIL),
     }
 }
 
@@ -54,13 +55,13 @@ pub(crate) fn passed_watermark(
 }
 
 /// The `:period_start` with which a query also returns the owed rows since `owed_since`, if that is before its own period.
-/// As in the ledger, 1970 means that no row needs an earlier start.
+/// As in the ledger, 1970 stands for an unknown start.
 pub(crate) fn earlier_period_start(
     destination: &Destination,
     asked: &AskedQuery,
     owed_since: OffsetDateTime,
 ) -> Option<String> {
-    let start = Bound::parse(&asked.period.as_ref()?.0)?;
-    (OffsetDateTime::UNIX_EPOCH < owed_since && owed_since < start.at)
+    let start = asked.since.filter(|_| asked.period.is_some())?;
+    (OffsetDateTime::UNIX_EPOCH < owed_since && owed_since < start)
         .then(|| destination.rules.time_zone.clone().unwrap_or_default().rfc_3339(owed_since))
 }

@@ -23,12 +23,13 @@ pub(crate) fn of_bundle(bundle: &Bundle) -> Vec<String> {
     notes.into_iter().map(str::to_owned).collect()
 }
 
-fn of_rows(destination: &Destination) -> [Option<&'static str>; 3] {
+fn of_rows(destination: &Destination) -> [Option<&'static str>; 4] {
     let (version, [start, _]) = (destination.version(), PERIOD);
     let withholding = || version.rows.queries.iter().filter(|(_, query)| query.withholds());
-    let has_lower_bound = withholding()
-        .filter_map(|(name, _)| version.query_parameters.get(name))
-        .any(|used| used.iter().any(|name| name == start || name == DELIVERED_UNTIL));
+    let uses = |query: &str, wanted: &str| {
+        version.query_parameters.get(query).is_some_and(|all| all.iter().any(|one| one == wanted))
+    };
+    let has_lower_bound = withholding().any(|(name, _)| uses(name, start) || uses(name, DELIVERED_UNTIL));
     let is_balanced = has_lower_bound || withholding().any(|(_, query)| query.created.is_some());
     [
         (is_balanced && version.rows.balance_seconds.is_none()).then_some(
@@ -40,8 +41,12 @@ fn of_rows(destination: &Destination) -> [Option<&'static str>; 3] {
              decision. A fixed date in the query keeps it from reading them.",
         ),
         (version.rows.withholds() && !destination.rules.schedules.is_empty()).then_some(
-            "If it has never had a job or a skip, its first scheduled file now waits for a decision. To let it go, run \
-             `waybill partner resume NAME --rows-complete --reason WHY`.",
+            "If it has never had a job or a skip, its first scheduled file now waits for a decision. If the partner has \
+             none of the query's rows, run `waybill partner resume NAME --rows-complete --reason WHY`.",
+        ),
+        withholding().any(|(name, _)| uses(name, start)).then_some(
+            "A file now also has the rows that earlier periods still owe, such as those of a failed file. Write rows off \
+             before you send them in another way.",
         ),
     ]
 }
@@ -63,7 +68,7 @@ fn of_times(manifest: &Manifest, destination: &Destination) -> [Option<&'static 
              retry it or give it up.",
         ),
         version.parameters.iter().any(|name| name == start).then_some(
-            "A period's build now waits up to five minutes for open transactions, so leave room before a deadline. Run \
+            "A period's build now waits up to five minutes for writing transactions, so leave room before a deadline. Run \
              `waybill partner check NAME`, which tells whether its time column must name its zone.",
         ),
     ]
@@ -71,7 +76,7 @@ fn of_times(manifest: &Manifest, destination: &Destination) -> [Option<&'static 
 
 fn builds<'a>(manifest: &'a Manifest, destination: &'a Destination) -> Vec<Build<'a>> {
     let build = |builder: &ComponentFile, options: Option<&'a BTreeMap<String, String>>| {
-        let shared = destination.settings.iter().map(|(name, value)| (name, value));
+        let shared = destination.settings.iter().map(|pair| (&pair.0, &pair.1));
         let settings = shared.chain(options.into_iter().flatten()).map(|(name, value)| (name.as_str(), value.as_str()));
         Some((builder.builtin()?.name, settings.collect()))
     };

@@ -2,6 +2,7 @@
 
 mod plan;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -132,14 +133,30 @@ fn retention_faults(config: &Config) -> Vec<String> {
 }
 
 impl Report {
+    /// Lists each changed default once, under the bundles that it may affect.
+    fn changed_defaults(&self) -> Vec<String> {
+        let mut affected = BTreeMap::<_, Vec<_>>::new();
+        for one in self.bundles.iter().flatten() {
+            for note in &one.changed_defaults {
+                affected.entry(note).or_default().push(one.bundle.as_str());
+            }
+        }
+        if affected.is_empty() {
+            return Vec::new();
+        }
+        let heading = "Changed defaults, which matter only for bundles that ran under 0.7.0 or earlier:".to_owned();
+        let notes = affected.iter().map(|(note, bundles)| format!("  {}: {note}", bundles.join(", ")));
+        [heading].into_iter().chain(notes).chain([String::new()]).collect()
+    }
+
     fn text(&self) -> String {
-        let mut lines: Vec<_> = self.faults.iter().map(|fault| format!("error: {fault}")).collect();
+        let mut lines = self.changed_defaults();
+        lines.extend(self.faults.iter().map(|fault| format!("error: {fault}")));
         lines.extend(self.warnings.iter().map(|warning| format!("warning: {warning}")));
         let mut count = self.faults.len();
-        for CheckedBundle { bundle, faults, warnings, changed_defaults } in self.bundles.iter().flatten() {
+        for CheckedBundle { bundle, faults, warnings, .. } in self.bundles.iter().flatten() {
             lines.extend(faults.iter().map(|fault| format!("error: bundle {bundle}: {fault}")));
             lines.extend(warnings.iter().map(|warning| format!("warning: bundle {bundle}: {warning}")));
-            lines.extend(changed_defaults.iter().map(|note| format!("changed in 0.8.0: bundle {bundle}: {note}")));
             count += faults.len();
         }
         let found = if count == 0 { "no errors".to_owned() } else { counted(count as u64, "error") };

@@ -49,7 +49,10 @@ pub struct SkippedRows {
     pub scope: BTreeMap<String, String>,
     /// How many rows were recorded as sent, or would be.
     pub skipped: u64,
-    /// How many of those are in files that are not settled.
+    /// How many more these are than the first build of a new ledger has found.
+    #[serde(default)]
+    pub beyond_first_build: u64,
+    /// How many of the skipped rows are in files that are not settled.
     pub unsettled: u64,
     /// How many rows the ledger already had as sent.
     pub already_sent: u64,
@@ -91,6 +94,14 @@ impl SkippedRows {
         } else {
             format!("Recorded {rows}.")
         }];
+        if self.beyond_first_build > 0 {
+            let next =
+                if self.dry_run { "list the others with `--keys`" } else { "send those with `waybill row resend`" };
+            sentences.push(format!(
+                "That is {} more than the waiting job has found. If the partner lacks the newer rows, {next}.",
+                grouped(self.beyond_first_build)
+            ));
+        }
         if self.already_sent > 0 {
             sentences.push(format!(
                 "The ledger already contained {}. Skipping does not change those: if the partner \
@@ -158,7 +169,9 @@ pub async fn skip(pool: &Pool, destination: &Destination, request: SkipRequest) 
     let record =
         record_in_force(pool, TenantId(destination.tenant), DestinationId(destination.id), query.as_deref()).await?;
     // The period of a first file that waits lies before that of the next run, and its rows are meant too.
-    if let Some(earlier) = change::read(pool, destination.id).await?.and_then(|change| change.period_start)
+    let change = change::read(pool, destination.id).await?;
+    let first_rows = change.as_ref().filter(|change| change.query == record.query).and_then(|change| change.first_rows);
+    if let Some(earlier) = change.and_then(|change| change.period_start)
         && destination
             .version()
             .query_parameters
@@ -214,6 +227,7 @@ pub async fn skip(pool: &Pool, destination: &Destination, request: SkipRequest) 
         dry_run,
         scope,
         skipped: counts.recorded,
+        beyond_first_build: first_rows.filter(|_| !has_keys).map_or(0, |found| counts.recorded.saturating_sub(found)),
         unsettled: counts.unsettled,
         already_sent: u64::from(counts.offered).saturating_sub(counts.recorded),
         not_returned: has_keys.then_some(counts.not_returned),

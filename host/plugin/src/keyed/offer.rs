@@ -25,7 +25,7 @@ pub trait RowTaker: Send + Sync {
         None
     }
 
-    /// An earlier value for `:period_start`, if missed rows of earlier periods are due. Each offer then lists in
+    /// An earlier value for `:period_start`, if rows of earlier periods are owed. Each offer then lists in
     /// [`RowOffer::old`] the rows that only the wider period returns.
     fn earlier_period_start(&self) -> Option<&str> {
         None

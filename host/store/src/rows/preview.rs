@@ -18,7 +18,7 @@ pub struct PreviewedLedger {
     pub delivered_until: OffsetDateTime,
     /// What `delivered_until` would be without the owed rows.
     pub watermark: OffsetDateTime,
-    /// The `:period_start` with which a query would return the missed rows that are due.
+    /// The `:period_start` with which a query would return the owed rows.
     pub owed_periods_start: Option<OffsetDateTime>,
     /// The destination's active version has the same `row_key` and `send`.
     pub is_in_force: bool,

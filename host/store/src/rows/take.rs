@@ -57,7 +57,7 @@ pub struct AskedQuery {
     pub period: Option<(String, Option<String>)>,
     #[serde(with = "time::serde::rfc3339::option")]
     pub period_end: Option<OffsetDateTime>,
-    /// The value that the job itself gives to `:delivered_until`.
+    /// The value that the job itself gives to `:delivered_until`, or else the start of its `period`.
     #[serde(with = "time::serde::rfc3339::option")]
     pub since: Option<OffsetDateTime>,
 }
@@ -93,7 +93,7 @@ pub struct BegunQuery {
     pub batch: i64,
     /// The ledger's secret, with which digests are made. It is no hash, but has the length and notation of a SHA-256.
     pub secret: Sha256,
-    /// The value of `:delivered_until`. If the lower bound is a period, this is 1970 unless owed rows need an earlier start.
+    /// The value of `:delivered_until`. If the lower bound is a period, this is the start that also finds the owed rows.
     #[serde(with = "time::serde::rfc3339")]
     pub delivered_until: OffsetDateTime,
     /// What `:delivered_until` would be without the owed rows. `None` if no row is owed.

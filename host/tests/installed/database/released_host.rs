@@ -142,7 +142,7 @@ async fn the_released_bundles_deliver_only_their_new_rows_after_the_upgrade() ->
     let before = versions();
 
     installation.ok(&format!("waybill migrate --admin-url $DB; {}", add_rows(2)));
-    installation.run("waybill config check").says(0, &["bundle bills: Its ledger is now balanced daily"]);
+    installation.run("waybill config check").says(0, &["bills: Its ledger is now balanced daily"]);
     let _host = deliver("waybill", "new").await?;
     assert_eq!(versions(), before);
     assert_eq!(installation.read("out/dues-old-dues.csv")?, "id,amount,name\r\n1,1,Ann\r\n");

@@ -39,7 +39,7 @@ fn config_check_names_the_setting_that_keeps_each_earlier_default() -> anyhow::R
     assert_eq!(notes(), "");
     for (options, file, table, setting) in CASES {
         installation.ok(&format!("{add} {options}"));
-        installation.run("waybill config check").says(0, &["changed in 0.8.0: bundle acme", setting]);
+        installation.run("waybill config check").says(0, &["Changed defaults", "  acme: ", setting]);
         installation.ok(&format!("sed -i '/^\\[{table}\\]/a {setting}' partners/acme/{file}"));
         assert!(!notes().contains(setting), "{setting}");
     }

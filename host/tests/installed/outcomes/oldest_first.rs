@@ -85,3 +85,17 @@ async fn without_overwrites_a_failed_file_blocks_its_own_name_until_it_is_given_
     assert_eq!(feed(&acme), "version 2\n");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn queued_files_with_the_same_content_are_all_delivered() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[]).await?;
+    acme.ok("mkdir out; waybill partner add stock --to out --from-env DB --all-rows --sql 'SELECT 1 AS id' \
+         --file-name stock.csv --names-reused --overwrites-last mail --no-input");
+    acme.serve(&["stock"]).await?.stop();
+    let jobs = ["a", "b", "c", "d"].map(|key| acme.create_at("stock", key));
+    let _host = acme.serve(&["stock"]).await?;
+    for job in jobs {
+        acme.becomes(&job, "Completed").await?;
+    }
+    Ok(())
+}

@@ -1,7 +1,7 @@
 //! A query with `:period_start` is balanced over the periods that were delivered.
 
-use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::KEEPS;
+use waybill_tests::{SftpPartner, wait};
 
 use super::status::{GREEN, after, quiet};
 use super::{DESTINATIONS, lines, sql, with_payments};
@@ -58,16 +58,20 @@ async fn a_row_that_missed_its_period_is_found_and_sent_but_not_those_of_other_p
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_row_that_is_sent_again_reaches_a_later_period_through_the_balance() -> anyhow::Result<()> {
+async fn the_next_period_takes_the_rows_that_are_owed_and_a_failed_period_is_balanced_then() -> anyhow::Result<()> {
     let acme = by_period("once").await?;
+    acme.edit(DESTINATIONS, "row_key =", "max_rows = 2\nrow_key =");
+    book(&acme, 3, 2);
     let _host = acme.host().await?;
-    file_of(&acme, 1).await?;
+    acme.unsent(&job_of(1)).await?;
+    assert_eq!(file_of(&acme, 2).await?, ["1,10", "2,10"]);
     acme.ok("waybill row resend acme 1 --reason lost");
-    assert_eq!(file_of(&acme, 2).await?, ["2,10"]);
-    acme.run("waybill partner balance acme").says(4, &["--send"]);
-    acme.ok("waybill partner balance acme --send --reason lost");
-    assert_eq!(file_of(&acme, 3).await?, ["1,10"]);
-    acme.until("waybill status", GREEN).await.map(drop)
+    assert_eq!(file_of(&acme, 3).await?, ["1,10", "3,10"]);
+    acme.until("waybill status", GREEN).await?;
+
+    book(&acme, 4, 1);
+    let balance = async || Ok(acme.run("waybill partner balance acme").stdout.contains("1 owed").then_some(()));
+    wait::until("the failed period to be balanced", balance).await
 }
 
 /// Each file has the sum of every payer in its period.

@@ -159,7 +159,8 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
         }
         FateOfRows::Returned if is_empty || is_decided || !is_undelivered(record) => return None,
         FateOfRows::Returned if rows.depends_on_period => {
-            "The query filters by period (:period_start), so later files may not pick up this job's unsent rows."
+            "The query filters by period (:period_start). Later files may take the unsent rows that this job has found, \
+             but only a retry reads its whole period again."
         }
         FateOfRows::Returned if in_set.is_some_and(|set| set.has_begun) => {
             "Rows from the undelivered files go into the next file, if the query still returns them. Rows that were \
