@@ -49,6 +49,9 @@ async fn a_first_scheduled_set_waits_until_a_person_sends_its_rows_and_no_restor
     let acme = split_into_set(scheduled("once", "").await?);
     let host = acme.host().await?;
     first_run_waits(&acme, "4 rows").await?;
+    add(&acme, 9);
+    acme.ok(&format!("{SKIP} --dry-run")).says(0, &["1 more than the waiting job has found"]);
+    super::sql(&acme, "DELETE FROM source.payments WHERE id = 9");
     let host = dump_while_stopped(&acme, host).await?;
     acme.ok(SEND);
     finishes(&acme, 1).await?;
