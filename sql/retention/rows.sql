@@ -61,6 +61,21 @@ BEGIN
               AND since < expired_before + (statement_timestamp() - expired_before) / 2
               AND EXISTS (SELECT FROM owed_rows_in(batch.record_id) WHERE batch_id = origin.id OFFSET 0)
         )
+        -- The retry of a failed period reads that period again, with the query's lookback into the ones before it.
+        AND NOT EXISTS (
+            SELECT FROM row_records AS ledger
+            JOIN destinations AS destination ON destination.id = ledger.destination_id
+            JOIN problems AS problem
+                ON (problem.tenant_id, problem.destination_id) = (destination.tenant_id, destination.id)
+            WHERE ledger.id = batch.record_id
+              AND problem.closed_at IS NULL
+              AND batch.period IS NOT NULL
+              AND (
+                  SELECT bool_and(status = 'Failed')
+                  FROM export_jobs
+                  WHERE (tenant_id, delivery_key) = (problem.tenant_id, problem.delivery_key)
+              )
+        )
         -- Rows that did not arrive must first be recorded as owed again, which the next build does.
         AND isempty(rows_to_owe_again(batch))
         AND NOT is_needed_for_returns(batch)
@@ -75,8 +90,8 @@ BEGIN
         );
 END $$;
 COMMENT ON FUNCTION may_purge_rows IS
-    'True if a batch may be purged: it is settled and older than keep_rows, and no owed row, possible return of a '
-    'payment or kept file depends on it.';
+    'True if a batch may be purged: it is settled and older than keep_rows, and no owed row, failed period, '
+    'possible return of a payment or kept file depends on it.';
 
 CREATE FUNCTION rows_to_purge(of_ledger integer) RETURNS TABLE (batch bigint, chunk integer, read_before timestamptz)
 LANGUAGE plpgsql STABLE SET enable_seqscan = off AS $$

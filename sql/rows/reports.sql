@@ -426,6 +426,17 @@ BEGIN
       AND (balanced ->> 'changed_rows')::bigint > 0
       AND NOT rules #> ARRAY['rows', 'queries', query] ? 'created'
     UNION ALL
+    SELECT 'source_in_doubt', keyed.id, 'unbalanced ' || query,
+           format(
+               'The rows of the query %s change with the length of its period, so no balance finds a row that misses '
+               'its period. If that is only because of a column such as :period_end, let the builder write it.',
+               query
+           )
+    FROM keyed
+    JOIN row_records AS ledger ON ledger.destination_id = keyed.id AND retired_at IS NULL
+    JOIN destination_versions AS active ON active.destination_id = keyed.id AND in_force_since IS NOT NULL
+    WHERE enabled AND unbalanced_query = active.query_digest
+    UNION ALL
     SELECT DISTINCT 'several_finished_values', id, listed::text, NULL
     FROM destinations, jsonb_path_query(rules, '$.answers.**.finished_values') AS listed
     WHERE enabled
@@ -444,7 +455,7 @@ COMMENT ON FUNCTION doctor_notes_on_rows IS
     'Returns the notes about rows and sources that `waybill doctor` shows. Those that need a person are in '
     'open_concerns instead. The kinds are rows_to_follow (owed rows wait for the next file), deletions_unsent (send = '
     '"changes" does not report deleted rows), query_unchecked (a query has an error that is not certain) and '
-    'source_in_doubt (a build has left a note about its source, or a reused key would go unnoticed).';
+    'source_in_doubt (a build has left a note about its source, or a reused key or late row would go unnoticed).';
 GRANT EXECUTE ON FUNCTION doctor_notes_on_rows TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 

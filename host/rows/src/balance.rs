@@ -229,7 +229,7 @@ impl Balance<'_> {
         };
         let snapshot = self.destination.in_one_snapshot(self.spool);
         if !self.can_widen((&snapshot, record), &scope, &spans).await? {
-            let why = "Its rows depend on the length of the period, as sums do, so it cannot be balanced.";
+            let why = "Its rows depend on the length of the period, as sums do, so a late row is not found.";
             return Ok(BalancedQuery { scope, ..unchecked(&record.query, why) });
         }
         let begun = balance::begin(self.pool, record.id, &asked, self.reach, Some([first.start.at, last.end.at]));
@@ -253,6 +253,12 @@ impl Balance<'_> {
         }
         balanced.complete.extend(balanced.not_checked.is_empty().then_some(begun.batch));
         balanced.not_checked.extend(begun.stops_at_purge.then(|| STOPS_AT_PURGE.to_owned()));
+        if let [.., before, after] = spans.as_slice() {
+            balanced.not_checked.push(format!(
+                "Periods that were not delivered are left out, most recently {} to {}.",
+                before.end.text, after.start.text
+            ));
+        }
         Ok(balanced)
     }
 

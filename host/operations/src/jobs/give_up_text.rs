@@ -24,7 +24,18 @@ fn subject(found: &Record, facts: &Delivery) -> String {
     counted(rows.count, if is_about_refusals(found, facts) { "refused row" } else { "row" }) + &wording::sums(&rows)
 }
 
+/// True if the job has not read all rows of its period, so that the ledger cannot pass them on to a later file.
+fn has_unread_period(found: &Record) -> bool {
+    found.rows.as_ref().is_some_and(|rows| rows.depends_on_period && !rows.owed.is_known)
+}
+
+const UNREAD_PERIOD: &str = "The job has not read all rows of its period, so no later file or balance will find them. \
+    If the partner needs them, use `waybill job retry`.";
+
 pub(super) fn question(found: &Record, facts: &Delivery) -> Message {
+    if has_unread_period(found) {
+        return Message::new(format!("Nothing was changed. {UNREAD_PERIOD} To leave them unsent, use `written-off`."));
+    }
     let unconfirmed = &facts.named.rows.unconfirmed;
     let mut of_set = delivered_files(facts);
     if !of_set.is_empty() && !unconfirmed.is_empty() && facts.at_stake().is_empty() {
@@ -72,6 +83,9 @@ pub(super) fn effect(found: &Record, facts: &Delivery, decision: RowsDecision) -
     let rows = subject(found, facts);
     let mut text = match decision {
         _ if facts.at_stake().is_empty() && !facts.delivered_files.is_empty() => return String::new(),
+        RowsDecision::Owed | RowsDecision::AllOwed | RowsDecision::Held if has_unread_period(found) => {
+            return format!(" {UNREAD_PERIOD}");
+        }
         RowsDecision::Owed | RowsDecision::AllOwed => {
             return match found.rows_that_may_return() {
                 0 => format!(" Still owed, for the next file whose query returns them: {rows}."),

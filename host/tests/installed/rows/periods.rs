@@ -42,7 +42,7 @@ async fn a_row_that_missed_its_period_is_found_and_sent_but_not_those_of_other_p
     let canceled = acme.create(&format!("{} --not-before 2100-01-01T00:00:00Z", job_of(4)));
     acme.ok(&format!("waybill job cancel {canceled}"));
     assert_eq!(file_of(&acme, 5).await?, ["5,10"]);
-    acme.ok("waybill partner balance acme").says(0, &["2 delivered", "0 owed"]).omits(&["not fully checked"]);
+    acme.ok("waybill partner balance acme").says(0, &["2 delivered", "0 owed", "left out, most recently 2026-03-04"]);
 
     book(&acme, 3, 3);
     let _host = after(&acme, host, "25 hours").await?;
@@ -95,7 +95,7 @@ async fn sums_over_a_period_are_not_balanced_and_need_nobody() -> anyhow::Result
     for day in 3..=4 {
         file_of(&acme, day).await?;
     }
-    acme.ok("waybill partner balance acme").says(0, &["as sums do"]);
+    acme.ok("waybill partner balance acme; waybill doctor").says(0, &["as sums do", "no balance finds a row"]);
     acme.until("waybill status", GREEN).await.map(drop)
 }
 
@@ -111,5 +111,26 @@ async fn a_build_does_not_read_back_for_a_missed_row_if_that_would_change_its_su
     assert_eq!(file_of(&acme, 2).await?, ["2,10"]);
     acme.run("waybill status").says(4, &["acme"]);
     acme.ok("waybill row owed acme").says(0, &["no longer"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_period_whose_build_has_failed_keeps_the_ledger_from_being_purged_until_its_retry() -> anyhow::Result<()> {
+    let acme = by_period("once").await?;
+    acme.edit(DESTINATIONS, ":period_start::timestamptz", ":period_start::timestamptz - interval '1 day'");
+    acme.edit(DESTINATIONS, "id, amount", "id, 100 / amount");
+    acme.rule("acme", "keep_rows = '10d'");
+    sql(&acme, "UPDATE source.payments SET amount = 0 WHERE id = 2");
+    let _host = acme.host().await?;
+    file_of(&acme, 1).await?;
+    acme.becomes(&acme.create(&job_of(2)), "Failed/BuildFailed").await?;
+    sql(&acme, "UPDATE source.payments SET amount = 10");
+    acme.run("waybill job give-up day-2 --reason broken").says(4, &["no later file or balance", "job retry"]);
+    for day in [5, 6] {
+        acme.database.pass("30 days").await?;
+        file_of(&acme, day).await?;
+    }
+    acme.ok("waybill purge --admin-url $DB; waybill job retry day-2 --reason fixed --wait");
+    assert_eq!(lines(&acme, "day-2"), ["2,10"]);
     Ok(())
 }
