@@ -119,7 +119,7 @@ async fn a_period_whose_build_has_failed_keeps_the_ledger_from_being_purged_unti
     let acme = by_period("once").await?;
     acme.edit(DESTINATIONS, ":period_start::timestamptz", ":period_start::timestamptz - interval '1 day'");
     acme.edit(DESTINATIONS, "id, amount", "id, 100 / amount");
-    acme.rule("acme", "keep_rows = '10d'");
+    acme.edit(DESTINATIONS, "[destination.rules]", "[destination.rules]\nkeep_rows = '10d'");
     sql(&acme, "UPDATE source.payments SET amount = 0 WHERE id = 2");
     let _host = acme.host().await?;
     file_of(&acme, 1).await?;
