@@ -2163,8 +2163,9 @@ CREATE TABLE row_batches (
     -- This is a keyed digest of the query's parameters, apart from its period. Each such scope has its own watermark.
     scope_digest bytea,
     -- The batch's query got this time as :delivered_until. For a balance, it is the value that a build would get, and
-    -- the query got horizon instead. It moves back when the batch's late rows become due, so that builds find them. A
-    -- build of a period has 1970, unless it read back to this earlier :period_start for owed rows.
+    -- the query got horizon instead. It moves back when the batch's late rows become due, so that builds find them. If
+    -- the lower bound is a period, it is the :period_start with which the query finds the batch's rows, or 1970 if that
+    -- is not known.
     since timestamp with time zone,
     -- The watermark moves to this time once the batch has arrived. It is null if the batch must not move the watermark,
     -- for example because it did not read its query's whole result.
