@@ -7,6 +7,7 @@
 mod conditions;
 mod end;
 mod kept_files;
+mod name_waits;
 mod period_waits;
 mod pieces;
 mod references;
@@ -358,16 +359,7 @@ impl AttemptRecord for JobRecord {
         name: &'a str,
         file: Option<&'a UntakenFile>,
     ) -> BoxFuture<'a, Result<(), RecordError>> {
-        let delay = self.retries.name_check_delay(1);
-        let join =
-            move || store::name_waits::join(&self.pool, JobId(self.job), AttemptId(self.attempt), name, file, delay);
-        Box::pin(async move {
-            // If this job was the probe, the older one that it waits for must not wait for the probe in turn.
-            if self.was_unreachable.swap(false, Ordering::SeqCst) {
-                self.health.mark_reachable(self.destination).await;
-            }
-            self.with_retries(join).await.map_err(record_error)
-        })
+        Box::pin(async move { self.join_name_wait(name, file).await.map_err(record_error) })
     }
 
     fn pause(&self) -> BoxFuture<'_, ()> {

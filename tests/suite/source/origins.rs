@@ -12,7 +12,7 @@ use waybill_source::{Database, Origin, Queries, Query, SourceError, Value};
 use waybill_tests::failover::Server;
 use waybill_tests::services::free_port;
 use waybill_tests::switchover::Pair;
-use waybill_tests::{Installation, MysqlServer, repository, wait};
+use waybill_tests::{Installation, MysqlServer, extra_tool, wait};
 
 use super::{TENANT, queries};
 
@@ -66,7 +66,7 @@ async fn a_read_only_mysql_server_without_a_channel_is_in_doubt() -> anyhow::Res
 #[tokio::test]
 #[ignore = "make test-all"]
 async fn a_node_of_galera_is_asked_to_catch_up_and_is_not_read_outside_its_cluster() -> anyhow::Result<()> {
-    let provider = repository().join("target/servers/galera/usr/lib/galera/libgalera_smm.so");
+    let provider = std::path::PathBuf::from(extra_tool("target/servers/galera/usr/lib/galera/libgalera_smm.so"));
     let options = format!(
         "--binlog-format=row --wsrep-on=on --wsrep-provider={} --wsrep-cluster-address=gcomm:// --wsrep-dirty-reads=on \
          --wsrep-node-address=127.0.0.1 --wsrep-provider-options=gmcast.listen_addr=tcp://127.0.0.1:{};gcache.size=4M",

@@ -24,6 +24,7 @@ pub struct ListSchedules {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent key of the JSON")]
 pub struct ScheduleSummary {
     #[serde(default)]
     pub tenant: Uuid,

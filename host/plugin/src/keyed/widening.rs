@@ -17,8 +17,9 @@ struct Sample(BTreeSet<(u64, i64)>);
 
 impl Sample {
     fn add(&mut self, row: (u64, i64)) {
-        let is_full = self.0.len() == SAMPLE_ROWS;
-        if (!is_full || self.0.last() > Some(&row)) && self.0.insert(row) && is_full {
+        if self.0.len() < SAMPLE_ROWS {
+            self.0.insert(row);
+        } else if self.0.last() > Some(&row) && self.0.insert(row) {
             self.0.pop_last();
         }
     }

@@ -19,12 +19,12 @@ const FILLED_BEHIND: &str = "
     SELECT attname, min(zone), current_setting('timezone')
     FROM pg_locks JOIN pg_class ON pg_class.oid = relation JOIN pg_attribute ON attrelid = relation
     LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum),
-         substring(replace(pg_get_expr(adbin, adrelid), 'CURRENT_TIMESTAMP', 'now()')
-                   FROM '^(?:timezone[(]|[(]now[(][)] AT TIME ZONE )''([^'']+)''::text(?:, now[(][)])?[)]$') AS zone
+         substring(regexp_replace(pg_get_expr(adbin, adrelid), 'CURRENT_TIME[A-Z]*|now[(][)]', 'NOW')
+                   FROM '^(?:timezone[(]|[(]NOW AT TIME ZONE )''([^'']+)''::text(?:, NOW)?[)]$') AS zone
     WHERE pid = pg_backend_pid() AND relkind NOT IN ('i', 'I')
     GROUP BY attname
     HAVING bool_and(atttypid = 'timestamp'::regtype AND zone IS NOT NULL AND EXISTS (
-        SELECT FROM generate_series(now(), now() + interval '1 year', interval '1 month') AS moment
+        SELECT FROM generate_series(statement_timestamp(), statement_timestamp() + interval '1 year', interval '1 month') AS moment
         WHERE moment AT TIME ZONE zone < moment::timestamp
     ))";
 

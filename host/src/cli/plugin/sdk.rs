@@ -24,7 +24,7 @@ const SOURCES: &[(&str, &str)] = sources! {
     "answers/cutter.rs", "answers/decoding.rs", "answers/spans.rs", "answers/testing.rs", "answers/word.rs",
     "placeholders/calendar.rs", "placeholders/mod.rs", "placeholders/placeholder.rs", "placeholders/time.rs",
     "table/charset.rs", "table/columns.rs", "table/compress.rs", "table/decimal.rs", "table/file.rs", "table/mod.rs",
-    "table/numbers.rs", "table/query.rs", "table/spelling.rs", "table/words.rs",
+    "table/numbers.rs", "table/query.rs", "table/spelling.rs", "table/widths.rs", "table/words.rs",
 };
 const MANIFEST: &str = include_str!("template/rust/guest.toml");
 const LOCK: &str = include_str!("../../../../Cargo.lock");

@@ -12,6 +12,7 @@ const SEND: &str = "waybill partner resume acme --rows-complete --reason wanted"
 const SKIP: &str = "waybill row skip acme --all --reason 'the old tool has sent them'";
 
 /// A partner with a daily schedule, and the rows 1 and 2.
+#[expect(clippy::disallowed_methods, reason = "the test and the database share this machine's clock")]
 async fn scheduled(send: &str, rules: &str) -> anyhow::Result<SftpPartner> {
     let hour = (time::OffsetDateTime::now_utc().hour() + 23) % 24;
     let rules = format!("{rules}\n[[destination.schedule]]\nname = 'daily'\ncron = '0 {hour} * * *'");

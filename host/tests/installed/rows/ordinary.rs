@@ -22,7 +22,7 @@ async fn pass_lookback(acme: &SftpPartner, time: &str) -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn row_03_a_new_row_that_is_withdrawn_needs_no_attention_and_is_sent_when_the_query_returns_it_again()
 -> anyhow::Result<()> {
-    for daily_balance in ["balance = '30d'", ""] {
+    for daily_balance in ["balance = '30d'", "balance = 'off'"] {
         let acme = quiet(with_margin("once", "", &format!("{daily_balance}\nkeep_rows = '20d'")).await?);
         let _host = acme.host().await?;
         acme.delivered("a").await?;
@@ -38,7 +38,7 @@ async fn row_03_a_new_row_that_is_withdrawn_needs_no_attention_and_is_sent_when_
         pass_lookback(&acme, "50 days").await?;
         acme.run("waybill purge --admin-url $DB").says(0, &["history of 2 rows"]);
         set_amount(&acme, 3, 10);
-        if !daily_balance.is_empty() {
+        if !daily_balance.contains("off") {
             acme.run("waybill partner balance acme").says(0, &["1 row is owed"]).omits(&["left the query"]);
         }
         acme.run("waybill partner preview acme").says(0, &["1 row,", "3,10"]);

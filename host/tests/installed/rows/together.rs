@@ -61,14 +61,14 @@ fn has_arrived(acme: &SftpPartner, order: u32) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_order_that_is_amended_while_on_hold_waits_whole_and_keeps_no_other_order_back() -> anyhow::Result<()> {
     // Without a daily balance, the build itself finds the rows.
-    for daily_balance in ["balance = '30d'", ""] {
+    for daily_balance in ["", "balance = 'off'"] {
         let acme = orders(daily_balance).await?;
         let _host = acme.host().await?;
         acme.ok(RUN);
         hold(&acme, &[7, 8]).await?;
         add_third_line(&acme, 7);
         sql(&acme, "DELETE FROM source.holds");
-        if !daily_balance.is_empty() {
+        if daily_balance.is_empty() {
             acme.run("waybill partner balance acme").says(4, &[]);
         }
         acme.run("waybill partner preview acme").says(0, &["order-8"]).omits(&["order-7"]);
@@ -88,7 +88,7 @@ async fn an_order_that_is_amended_while_on_hold_waits_whole_and_keeps_no_other_o
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_withdrawn_rows_of_a_set_wait_only_if_any_query_has_missed_rows() -> anyhow::Result<()> {
-    for daily_balance in ["balance = '30d'", ""] {
+    for daily_balance in ["", "balance = 'off'"] {
         let acme = invoices(daily_balance).await?;
         let _host = acme.host().await?;
         let search = if daily_balance.is_empty() { RUN } else { "waybill partner balance acme" };
@@ -101,7 +101,7 @@ async fn the_withdrawn_rows_of_a_set_wait_only_if_any_query_has_missed_rows() ->
 
         add_third_line(&acme, 7);
         sql(&acme, "DELETE FROM source.holds; INSERT INTO source.payments VALUES (9)");
-        if !daily_balance.is_empty() {
+        if daily_balance.is_empty() {
             acme.run(search).says(4, &[]);
         }
         acme.delivered("b").await?;
