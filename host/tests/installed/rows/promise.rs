@@ -179,7 +179,7 @@ async fn a_new_row_is_found_among_thousands_of_which_one_has_unknown_values() ->
     acme.delivered("a").await?;
     sql(&acme, "INSERT INTO source.payments SELECT generate_series(3, 3000)");
     std::fs::write(acme.path("keys"), (3..=3001).map(|id| id.to_string() + "\n").collect::<String>())?;
-    acme.ok("waybill row skip acme --keys keys --reason moved");
+    acme.ok("waybill row skip acme --keys keys --anyway --reason moved");
     sql(&acme, "INSERT INTO source.payments VALUES (0)");
     assert_eq!(next_file(&acme, "b").await?, [0]);
     Ok(())

@@ -91,7 +91,7 @@ async fn the_withdrawn_rows_of_a_set_wait_only_if_any_query_has_missed_rows() ->
     for daily_balance in ["", "balance = 'off'"] {
         let acme = invoices(daily_balance).await?;
         let _host = acme.host().await?;
-        let search = if daily_balance.is_empty() { RUN } else { "waybill partner balance acme" };
+        let search = if daily_balance.is_empty() { "waybill partner balance acme" } else { RUN };
         acme.ok(RUN);
         hold(&acme, &[7, 8]).await?;
         sql(&acme, "DELETE FROM source.holds WHERE id = 8");
