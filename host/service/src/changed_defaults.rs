@@ -16,8 +16,8 @@ type Build<'a> = (&'static str, BTreeMap<&'a str, &'a str>);
 pub(crate) fn of_bundle(bundle: &Bundle) -> Vec<String> {
     let of_destination = |destination: &Destination| {
         let of_builds = builds(&bundle.manifest, destination).into_iter().flat_map(|one| of_values(destination, &one));
-        let of_jobs = of_rows(destination).into_iter().chain(of_times(&bundle.manifest, destination));
-        of_jobs.chain(of_builds).flatten().collect::<Vec<_>>()
+        let notes = of_rows(destination).into_iter().chain(of_jobs(&bundle.manifest, destination));
+        notes.chain(of_builds).flatten().collect::<Vec<_>>()
     };
     let notes: BTreeSet<_> = bundle.destinations.iter().flat_map(|one| of_destination(one)).collect();
     notes.into_iter().map(str::to_owned).collect()
@@ -51,7 +51,7 @@ fn of_rows(destination: &Destination) -> [Option<&'static str>; 4] {
     ]
 }
 
-fn of_times(manifest: &Manifest, destination: &Destination) -> [Option<&'static str>; 4] {
+fn of_jobs(manifest: &Manifest, destination: &Destination) -> [Option<&'static str>; 5] {
     let (version, [start, _]) = (destination.version(), PERIOD);
     let moves_files = version.expected_files.as_ref().is_some_and(|files| files.times().moves_monthly_runs());
     [
@@ -66,6 +66,10 @@ fn of_times(manifest: &Manifest, destination: &Destination) -> [Option<&'static 
         (manifest.contract.names_reused && !destination.rules.in_order).then_some(
             "Files under a reused name are now sent oldest first, so a failed one can hold back later ones until you \
              retry it or give it up.",
+        ),
+        (!destination.queries.is_empty()).then_some(
+            "Jobs now wait if row-level security has no policy for a query's role, or if its server is an offline member \
+             of a cluster. `waybill partner check NAME` tells.",
         ),
         version.parameters.iter().any(|name| name == start).then_some(
             "A period's build now waits up to five minutes for writing transactions, so leave room before a deadline. Run \

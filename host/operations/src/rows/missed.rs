@@ -1,6 +1,7 @@
 //! Sends or writes off missed rows: those that a balance has found, and that no run would pick up.
 
 use waybill_rules::ids::{DestinationId, TenantId};
+use waybill_rules::schedule::PERIOD;
 use waybill_rules::verbs::Rows;
 use waybill_store::Pool;
 use waybill_store::rows::{decisions, records};
@@ -13,6 +14,8 @@ use crate::verbs::wording;
 pub struct MissedRows {
     sends: bool,
     is_retired: bool,
+    /// A query uses `:period_start`.
+    reads_periods: bool,
     present: Rows,
     /// They are to be sent, but the query no longer returns them.
     absent: Rows,
@@ -31,7 +34,10 @@ impl MissedRows {
         active_ledgers_of(pool, tenant, DestinationId(destination), None).await?;
         let [present, absent] = waybill_store::verbs::missed_rows(pool, destination, sends).await?;
         let is_retired = crate::destinations::is_retired(pool, destination).await?;
-        Ok(Self { sends, is_retired, present, absent })
+        let terms = waybill_store::registered_terms(pool, tenant, DestinationId(destination)).await?;
+        let [start, _] = PERIOD;
+        let reads_periods = terms.is_some_and(|terms| terms.parameters.iter().any(|name| name == start));
+        Ok(Self { sends, is_retired, reads_periods, present, absent })
     }
 
     pub fn all(&self) -> Rows {
@@ -43,6 +49,12 @@ impl MissedRows {
         let (present, absent) = (wording::rows(&self.present), wording::rows(&self.absent));
         let of_present = if self.sends && self.is_retired {
             format!("The partner is retired, so {present} can be sent only if you resume it.")
+        } else if self.sends && self.reads_periods {
+            format!(
+                "The next job will read back before its own period to include {present}, as the last balance saw them. \
+                 It cannot if a wider period changes the query's rows, as with sums; in that case, give the partner \
+                 the corrected values yourself."
+            )
         } else if self.sends {
             format!(
                 "The next job will look back far enough to include {present}, as the last balance saw them. It sends \

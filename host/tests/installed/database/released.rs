@@ -108,6 +108,8 @@ async fn the_database_of_0_7_0_is_migrated_with_every_row_and_every_job_is_expla
         installation
             .ok(&format!("waybill plugin inspect {}/tests/released/bundles-0.7.0/{bundle}", repository().display()));
     }
+    let unconfirmed = "psql $DB -Atc 'SELECT count(*) > 0, count(*) - count(confirmed_at) FROM row_records'";
+    assert_eq!(installation.ok(unconfirmed).stdout, "t|0\n");
     installation.run("waybill row find E7").says(0, &["refused it", "for resending"]);
     installation.run("waybill status").says(4, &["dues", "halves"]);
     installation.ok("waybill answer list; waybill schedule list; waybill audit; waybill database show");

@@ -36,7 +36,8 @@ fn config_check_names_the_setting_that_keeps_each_earlier_default() -> anyhow::R
         notes.iter().map(|note| note.as_str().unwrap()).collect::<String>()
     };
     installation.ok(&format!("{add} --sql 'SELECT 1'"));
-    assert_eq!(notes(), "");
+    let of_any_query = notes();
+    assert!(of_any_query.contains("row-level security") && !of_any_query.contains("set `"), "{of_any_query}");
     for (options, file, table, setting) in CASES {
         installation.ok(&format!("{add} {options}"));
         installation.run("waybill config check").says(0, &["Changed defaults", "  acme: ", setting]);

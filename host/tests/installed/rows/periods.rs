@@ -106,7 +106,7 @@ async fn a_build_does_not_read_back_for_a_missed_row_if_that_would_change_its_su
     file_of(&acme, 1).await?;
     book(&acme, 3, 1);
     acme.run("waybill partner balance acme").says(4, &["1 owed"]);
-    acme.ok("waybill partner balance acme --send --reason 'committed late'");
+    acme.ok("waybill partner balance acme --send --reason 'committed late'").says(0, &["as with sums"]);
     book(&acme, 1, 2);
     assert_eq!(file_of(&acme, 2).await?, ["2,10"]);
     acme.run("waybill status").says(4, &["acme"]);

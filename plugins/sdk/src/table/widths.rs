@@ -73,8 +73,8 @@ impl Widths {
         match text.chars().find(|character| self.count.is_none() && self.code_units(*character) > 1) {
             None => Ok(()),
             Some(character) => Err(format!(
-                "the character U+{:04X} takes more bytes than others, which would shift the rest of the record: ask \
-                 the partner what its widths count, and set \"count\" to \"bytes\" or \"characters\"",
+                "the character U+{:04X} takes more bytes than others: set \"count\" to \"bytes\" or \"characters\", \
+                 whichever the partner's widths count",
                 u32::from(character)
             )),
         }

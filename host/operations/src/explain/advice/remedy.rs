@@ -267,8 +267,8 @@ fn failed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
 fn replace(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     let action = steps.find(|action| matches!(action, Action::Replace { .. }))?.action.clone();
     let advice = if matches!(action, Some(Action::Replace { file_removed: true, .. })) {
-        "The old file is still on the server. Have the partner delete it before you retry, or this delivery can \
-         never be sent again."
+        "The old file was still on the server at the last check. Have the partner delete it before you retry, or this \
+         delivery can never be sent again."
             .to_owned()
     } else {
         match record.risk_of_replacing.map(str::to_owned).or(record.family.note_on_later_delivery(&record.conditions)) {
