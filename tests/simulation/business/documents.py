@@ -132,15 +132,15 @@ class Documents(Destination):
         self.waybill.sql(f"UPDATE {self.table} SET is_held = %s WHERE id = %s", is_held, document.key)
 
     def work(self) -> None:
-        """The partner imports new files, and an operator sends the rows that a lower bound has hidden."""
-        for path in self.folder.glob("*.csv"):
-            if path.name not in self.files and not path.name.startswith("heads-"):
-                self.files.add(path.name)
-                self.receive(path)
+        """An operator sends the rows that a lower bound has hidden, and the partner imports new files."""
         if self.bound and any(item.get("kind") == "rows_missed" for item in self.items()):
             self.log("the missed rows are sent")
             self.waybill.command(self.tenant, "partner", "balance", self.name, "--send", "--reason", "released")
             self.waybill.command(self.tenant, "partner", "run", self.name, "--wait")
+        for path in self.folder.glob("*.csv"):
+            if path.name not in self.files and not path.name.startswith("heads-"):
+                self.files.add(path.name)
+                self.receive(path)
 
     def receive(self, path: Path) -> None:
         got: dict[int, set[int]] = {}
