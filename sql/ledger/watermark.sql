@@ -99,7 +99,11 @@ BEGIN
                 WHERE destination_id = destination
                   AND retired_at IS NULL
                   AND send <> 'all'
-                  AND last_lower_bound(ledger.id, NULL) <> 'none'
+                  -- Before the first build, a skip may already have advanced the watermark.
+                  AND coalesce(
+                      last_lower_bound(ledger.id, NULL) <> 'none',
+                      EXISTS (SELECT FROM row_batches WHERE record_id = ledger.id AND covers_until IS NOT NULL)
+                  )
             ),
             false
         )

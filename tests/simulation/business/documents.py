@@ -132,11 +132,21 @@ class Documents(Destination):
         self.waybill.sql(f"UPDATE {self.table} SET is_held = %s WHERE id = %s", is_held, document.key)
 
     def work(self) -> None:
-        """An operator sends the rows that a lower bound has hidden, and the partner imports new files."""
-        if self.bound and any(item.get("kind") == "rows_missed" for item in self.items()):
+        """The partner imports new files, and an operator sends the rows that a lower bound has hidden."""
+        self.import_files()
+        if not self.bound:
+            return
+        if any(item.get("kind") == "rows_missed" for item in self.items()):
             self.log("the missed rows are sent")
             self.waybill.command(self.tenant, "partner", "balance", self.name, "--send", "--reason", "released")
-            self.waybill.command(self.tenant, "partner", "run", self.name, "--wait")
+        elif self.lacking() and "due" in self.get(f"/v1/destinations/{self.destination}")["record_of_rows"]["owed"]:
+            self.log("the balance has found a withdrawn row after today's run, so the next run sends it")
+        else:
+            return
+        self.waybill.command(self.tenant, "partner", "run", self.name, "--wait")
+        self.import_files()
+
+    def import_files(self) -> None:
         for path in self.folder.glob("*.csv"):
             if path.name not in self.files and not path.name.startswith("heads-"):
                 self.files.add(path.name)

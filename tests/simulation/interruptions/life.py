@@ -18,8 +18,8 @@ from .line import unreliable
 # The name of each bundle, and whether it has a ledger.
 BUNDLES = {"invoices": False, "credits": False, "customers": True, "products": True}
 RECENT_DELIVERIES = 3
-# After a lost connection, one job probes the server. The others may wait for its lease and then for their next wake-up.
-SECONDS_FOR_A_PROBE = 60 + 15
+# After a lost connection and a pause, one job probes the server. The others may wait for its lease and then for their next wake-up.
+SECONDS_FOR_A_PROBE = 45 + 60 + 15
 
 
 class InterruptedLife:

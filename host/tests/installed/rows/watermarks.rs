@@ -98,6 +98,17 @@ async fn a_payment_that_is_released_after_a_long_hold_is_found_without_a_setting
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_ledger_whose_watermark_only_a_skip_has_advanced_is_balanced() -> anyhow::Result<()> {
+    let acme = quiet(with_margin("once", "", "").await?);
+    let host = acme.host().await?;
+    acme.ok("waybill row skip acme --reason 'sent by the old export'");
+    sql(&acme, RELEASE_AFTER_A_LONG_HOLD);
+    let _host = next_balance(&acme, host, "25 hours").await?;
+    acme.run("waybill status").says(4, &["missed rows"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_short_balance_limits_only_the_daily_run() -> anyhow::Result<()> {
     let acme = quiet(with_margin("once", "", "balance = '90d'").await?);
     let host = acme.host().await?;
