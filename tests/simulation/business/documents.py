@@ -134,17 +134,20 @@ class Documents(Destination):
     def work(self) -> None:
         """The partner imports new files, and an operator sends the rows that a lower bound has hidden."""
         self.import_files()
-        if not self.bound:
-            return
+        # The run that reads back can find a document that was committed after the balance.
+        for _ in range(2):
+            if self.bound and self.needs_run():
+                self.waybill.command(self.tenant, "partner", "run", self.name, "--wait")
+                self.import_files()
+
+    def needs_run(self) -> bool:
         if any(item.get("kind") == "rows_missed" for item in self.items()):
             self.log("the missed rows are sent")
             self.waybill.command(self.tenant, "partner", "balance", self.name, "--send", "--reason", "released")
-        elif self.lacking() and "due" in self.get(f"/v1/destinations/{self.destination}")["record_of_rows"]["owed"]:
-            self.log("the balance has found a withdrawn row after today's run, so the next run sends it")
-        else:
-            return
-        self.waybill.command(self.tenant, "partner", "run", self.name, "--wait")
-        self.import_files()
+            return True
+        # The balance may have found a withdrawn row after today's run, so that the next run sends it.
+        owed = self.get(f"/v1/destinations/{self.destination}")["record_of_rows"]["owed"]
+        return bool(self.lacking()) and "due" in owed
 
     def import_files(self) -> None:
         for path in self.folder.glob("*.csv"):

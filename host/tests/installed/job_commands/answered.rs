@@ -20,7 +20,7 @@ fn ours(job: Uuid) -> Found {
 
 /// Records a later check: the partner's acknowledgment, if any, and what was found under the final name of the job `named`.
 async fn seen(db: &SeededDatabase, of: Attempt, says: Option<&str>, named: Uuid, found: Found) -> anyhow::Result<()> {
-    let sha256 = matches!(found, Found::Present(_)).then_some(Sha256([7; 32]));
+    let sha256 = matches!(found, Found::Present(Entry { bytes: Some(1_234), .. })).then_some(Sha256([7; 32]));
     let look = Listing { at: format!("contacts-{named}.csv"), found, sha256, hashed_by: None };
     let acknowledgments = says.map(|says| Acknowledged {
         name: "answers/4711.ack".to_owned(),
@@ -224,5 +224,17 @@ async fn cli_01_a_watch_ends_when_only_a_person_can_settle_the_outcome() -> anyh
     script.says(4, &[]);
     let last: Value = serde_json::from_str(script.said.lines().last().unwrap_or_default())?;
     assert_eq!((&last["state"], &last["settled"]), (&"OutcomeUnknown".into(), &false.into()));
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_retry_that_is_offered_while_another_file_has_the_name_is_not_refused() -> anyhow::Result<()> {
+    let db = SeededDatabase::new().await?;
+    let of = db.unknown(true).await?;
+    let Found::Present(mut other) = ours(of.job) else { anyhow::bail!("the file is not present") };
+    other.bytes = other.bytes.map(|bytes| bytes + 1);
+    seen(&db, of, None, of.job, Found::Present(other)).await?;
+    db.explain(of.job)?.says(0, &["Have the partner remove it first", "--file-removed"]);
+    db.resent_anyway(of.job, &["--file-removed", "--cannot-upload", "its host was scrapped"])?;
     Ok(())
 }

@@ -35,6 +35,10 @@ pub(super) fn replace(job: &Job, family: &Family) -> Option<Step> {
         let overwrites = if file.overtaken { adoption::OVERTAKEN } else { "It overwrites the adopted file." };
         return Some(Step::new(action, &format!("{AGAIN} {overwrites}")).then(risk).then(same_scope));
     }
+    if let Some(seen) = family.seen_file(original).filter(|seen| seen.kind == SeenKind::Another) {
+        let instruction = format!("{AGAIN} {} Have the partner remove it first.", seen.sentence());
+        return Some(once_more(original, &instruction).then(risk).then(same_scope));
+    }
     Some(Step::new(action, AGAIN).then(risk).then(Consequence::OverwritesNothing).then(same_scope))
 }
 
