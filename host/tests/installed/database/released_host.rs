@@ -23,11 +23,15 @@ fn create_with_row(acme: &SftpPartner, key: &str, row: u32) {
 }
 
 /// An installation of the latest release, whose host has delivered the rows 1 to 3 as `first`.
-async fn released_installation() -> anyhow::Result<(SftpPartner, Process)> {
+async fn released_installation(shutdown_seconds: u32) -> anyhow::Result<(SftpPartner, Process)> {
     let database = Database::empty("UTF8").await?;
     Installation::on(&database)?.ok(&format!("{} migrate --admin-url $DB", released()));
     let acme = with_payments(SftpPartner::on(database, &[KEEPS]).await?, "once", "");
-    acme.edit("waybill.toml", "lease_seconds = 60", "lease_seconds = 10, shutdown_seconds = 10");
+    acme.edit(
+        "waybill.toml",
+        "lease_seconds = 60",
+        &format!("lease_seconds = 10, shutdown_seconds = {shutdown_seconds}"),
+    );
     let host = start_released_host(&acme).await?;
     create_with_row(&acme, "first", 3);
     acme.completes(1).await?;
@@ -36,7 +40,8 @@ async fn released_installation() -> anyhow::Result<(SftpPartner, Process)> {
 
 /// Migrates while the partner delays its reply to `request`. The interrupted job must end in `state`.
 async fn migrate_during(request: Action, replies_in_time: bool, state: &str) -> anyhow::Result<()> {
-    let (acme, mut old_host) = Box::pin(released_installation()).await?;
+    // The old host begins to shut down at the first migration, and the others can take longer than ten seconds.
+    let (acme, mut old_host) = Box::pin(released_installation(if replies_in_time { 50 } else { 10 })).await?;
     let reply = acme.server.hold(When::After, request);
     create_with_row(&acme, "interrupted", 4);
     reply.reached().await?;
@@ -89,7 +94,7 @@ async fn a_publish_that_the_old_host_abandons_is_settled_and_not_repeated() -> a
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "make upgrade-check builds the released program"]
 async fn the_journal_of_the_old_host_restores_the_file_and_rows_that_the_backup_lacks() -> anyhow::Result<()> {
-    let (acme, old_host) = Box::pin(released_installation()).await?;
+    let (acme, old_host) = Box::pin(released_installation(10)).await?;
     old_host.stop();
     acme.ok("pg_dump --clean --exclude-schema source $DB >dump.sql");
     let old_host = start_released_host(&acme).await?;
