@@ -146,11 +146,12 @@ fn cli_01_wrong_arguments_end_with_code_2_and_say_what_is_right() -> anyhow::Res
     Ok(())
 }
 
-/// The table is all that the manual says of these commands, so it must be right.
+/// The table is all that the documentation says of these commands, so it must be right.
 #[test]
 fn each_superseded_command_still_works_but_is_hidden_from_the_help() -> anyhow::Result<()> {
     let help = |words: &[&str]| waybill_tests::program::command().args(words).arg("--help").output();
-    let table = std::fs::read_to_string(waybill_tests::repository().join("docs/reference/stability.md"))?;
+    let changelog = std::fs::read_to_string(waybill_tests::repository().join("CHANGELOG.md"))?;
+    let table = changelog.split("\n#").find(|section| section.starts_with("## Superseded commands")).unwrap();
     for command in SUPERSEDED.split(", ") {
         let words: Vec<_> = command.split(' ').collect();
         let (last, above) = words.split_last().unwrap();
