@@ -125,12 +125,13 @@ SELECT 'query_fails', destination_id, NULL, 'next_file', fault, NULL
 FROM query_errors()
 WHERE is_certain AND (SELECT enabled FROM destinations WHERE id = destination_id)
 UNION ALL
--- A period was built while a transaction that may have rows of it was still open. `why` has the period's bounds.
+-- A period was built while a transaction that may have rows of it was still open. `why` has the period's bounds,
+-- until a purge removes the job's scope.
 SELECT DISTINCT 'period_may_lack_rows', wait.destination_id, NULL::uuid, job.delivery_key,
-       concat_ws(' to ', job.scope ->> 'period_start', job.scope ->> 'period_end'), NULL::uuid
+       nullif(concat_ws(' to ', job.scope ->> 'period_start', job.scope ->> 'period_end'), ''), NULL::uuid
 FROM period_waits AS wait
 JOIN export_jobs AS job ON job.id = wait.job_id
-WHERE wait.has_run_out AND job.purged_at IS NULL
+WHERE wait.has_run_out
 UNION ALL
 -- The latest build noticed that the source lags behind, or that a LIMIT cuts the query short. Notes of the kind
 -- 'source_in_doubt' are only warnings.

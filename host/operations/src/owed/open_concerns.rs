@@ -79,7 +79,7 @@ fn subject_and_cause(concern: &Concern) -> Option<(String, Option<String>)> {
             let why = format!(
                 "the delivery {} may lack rows from {}, because a transaction in the source was still open after five minutes",
                 literal(key),
-                literal(recorded?)
+                literal(recorded.unwrap_or("its period"))
             );
             words("a period's file", Some(&why))
         }

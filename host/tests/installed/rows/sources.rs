@@ -121,6 +121,13 @@ async fn a_period_is_built_and_reported_if_a_transaction_outlasts_five_minutes()
     acme.becomes(&create_period(&acme, &shop, "b"), "Completed").await?;
     acme.run("waybill status").says(4, &["May lack rows", "from 1 January 2020"]);
     acme.run("waybill doctor").says(4, &["period_may_lack_rows", "waybill partner balance"]);
+
+    // It also outlasts a purge of the delivery.
+    let purge = "WAYBILL_RETENTION_HISTORY=1s WAYBILL_RETENTION_EVENTS=1s WAYBILL_RETENTION_IDEMPOTENCY_KEYS=1s \
+                 waybill purge --admin-url $DB";
+    let purged = "SELECT 'purged', delivery_key FROM export_jobs WHERE purged_at IS NOT NULL";
+    acme.until(&format!("{purge}; psql $DB -Atc \"{purged}\""), "purged|a").await?;
+    acme.run("waybill status").says(4, &["May lack rows", "from its period"]);
     acme.ok("waybill doctor snooze period_may_lack_rows --for 100y --reason 'sent by hand'; waybill status");
     Ok(())
 }
