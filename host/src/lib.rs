@@ -5,15 +5,7 @@
 
 #[doc(hidden)]
 pub mod cli;
-mod compat;
 mod logging;
-
-#[doc(hidden)]
-#[expect(deprecated, reason = "the warning is meant for outside callers")]
-pub use compat::{
-    app, attempt, broker, config, delivery, embedded, job, plugin, policy, remote, source, spool, store, telemetry,
-    upkeep,
-};
 
 /// Tests a bundle with simulated servers, as `waybill plugin test` does.
 ///

@@ -5,7 +5,7 @@ cd "$(dirname "$0")/../.."
 
 [ $# -eq 1 ] || { echo "usage: $0 VERSION" >&2; exit 2; }
 # A stable rustdoc writes JSON only with this variable. Set for Cargo itself, it would have all dependencies built again.
-mkdir -p target tests/released/callers
+mkdir -p target
 cat >target/rustdoc-json <<'WRAPPER'
 #!/bin/sh
 RUSTC_BOOTSTRAP=1 exec rustdoc -Zunstable-options --output-format json "$@"
@@ -14,6 +14,7 @@ chmod +x target/rustdoc-json
 export RUSTDOC=$PWD/target/rustdoc-json
 cargo doc --lib --no-deps
 cargo doc --lib --no-deps -p waybill-guest --all-features
+rm tests/released/callers/*.rs
 for library in waybill waybill_guest; do
     python3 tests/released/write_caller.py target/doc "$library" >"tests/released/callers/$library-$1.rs"
 done

@@ -1,6 +1,7 @@
 //! The dispatcher's side of the broker, which is the database unless NATS is given.
 
 use uuid::Uuid;
+use waybill_rules::ids::JobId;
 use waybill_store::{self as store, Pool, PublishedWakeup};
 
 use crate::nats::Nats;
@@ -26,7 +27,7 @@ impl Publisher {
     }
 
     /// Publishes one wake-up for a job, under the id of its outbox row. The broker has it once this returns.
-    pub async fn publish(&self, message: Uuid, job: Uuid) -> Result<Published, BrokerError> {
+    pub async fn publish(&self, message: Uuid, JobId(job): JobId) -> Result<Published, BrokerError> {
         Ok(self.publish_page(&[(message, job)]).await?.pop().unwrap_or(Published::NothingToWake))
     }
 

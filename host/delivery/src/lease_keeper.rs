@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use uuid::Uuid;
 use waybill_attempt::{StopReason, StopSignal};
+use waybill_rules::ids::{AttemptId, JobId};
 
 /// The result of one renewal.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,7 +62,7 @@ impl LeaseKeeper {
     }
 
     /// Renews the attempt's lease from now on, and signals `stop` after a takeover.
-    pub fn keep(&self, job: Uuid, attempt: Uuid, stop: StopSignal) -> LeaseHandle {
+    pub fn keep(&self, JobId(job): JobId, AttemptId(attempt): AttemptId, stop: StopSignal) -> LeaseHandle {
         // The actor ends only with its last sender, so the send cannot fail while `self` lives.
         let _ = self.commands.send(Command::Keep { job, attempt, stop });
         LeaseHandle { attempt, commands: self.commands.clone() }
@@ -310,7 +311,8 @@ mod tests {
     async fn lse_04_a_renewal_that_fails_stops_nothing_and_is_tried_again() {
         let script = Script::new(vec![failed(), failed(), failed()]);
         let stop = StopSignal::new();
-        let lease = LeaseKeeper::start(script.renew(), SOON).keep(Uuid::nil(), Uuid::nil(), stop.clone());
+        let lease =
+            LeaseKeeper::start(script.renew(), SOON).keep(JobId(Uuid::nil()), AttemptId(Uuid::nil()), stop.clone());
         script.let_end(1000);
         for _ in 0..4 {
             script.one_begins().await;
@@ -323,7 +325,8 @@ mod tests {
     async fn lse_04_a_renewal_that_matches_nothing_ends_preparation_at_once() {
         let script = Script::new(vec![Renewal::Lost]);
         let stop = StopSignal::new();
-        let lease = LeaseKeeper::start(script.renew(), SOON).keep(Uuid::nil(), Uuid::nil(), stop.clone());
+        let lease =
+            LeaseKeeper::start(script.renew(), SOON).keep(JobId(Uuid::nil()), AttemptId(Uuid::nil()), stop.clone());
         script.let_end(1);
         tokio::time::timeout(BOUND, stop.token().cancelled()).await.expect("preparation goes on without the job");
         assert_eq!(stop.reason(), Some(StopReason::OwnershipLost));
@@ -336,7 +339,7 @@ mod tests {
     async fn lse_05_a_requested_and_a_scheduled_renewal_do_not_overlap() {
         let script = Script::new(Vec::new());
         let keeper = LeaseKeeper::start(script.renew(), SOON);
-        let lease = keeper.keep(Uuid::nil(), Uuid::nil(), StopSignal::new());
+        let lease = keeper.keep(JobId(Uuid::nil()), AttemptId(Uuid::nil()), StopSignal::new());
         script.one_begins().await;
         let requests = async {
             let answers = futures::join!(lease.renew_now(), lease.renew_now());
@@ -359,7 +362,8 @@ mod tests {
     async fn lse_05_a_renewal_under_way_at_the_last_write_reports_no_loss() {
         let script = Script::new(vec![Renewal::Lost]);
         let stop = StopSignal::new();
-        let lease = LeaseKeeper::start(script.renew(), SOON).keep(Uuid::nil(), Uuid::nil(), stop.clone());
+        let lease =
+            LeaseKeeper::start(script.renew(), SOON).keep(JobId(Uuid::nil()), AttemptId(Uuid::nil()), stop.clone());
         script.one_begins().await;
         let ending = async { script.let_end(1) };
         futures::join!(lease.finish(), ending);
@@ -370,8 +374,11 @@ mod tests {
     #[tokio::test]
     async fn a_requested_renewal_gives_up_if_the_database_never_answers() {
         let script = Script::new(std::iter::repeat_with(failed).take(20).collect());
-        let lease =
-            LeaseKeeper::start(script.renew(), NEVER / 3_600_000).keep(Uuid::nil(), Uuid::nil(), StopSignal::new());
+        let lease = LeaseKeeper::start(script.renew(), NEVER / 3_600_000).keep(
+            JobId(Uuid::nil()),
+            AttemptId(Uuid::nil()),
+            StopSignal::new(),
+        );
         script.let_end(1000);
         assert!(!lease.renew_now().await);
     }

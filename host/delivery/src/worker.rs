@@ -21,7 +21,7 @@ use uuid::Uuid;
 use waybill_attempt::{self as attempt, AttemptContext, LastWrite, SharedResources, StopReason, StopSignal};
 use waybill_broker::{Receiver, Subscription, Wakeup};
 use waybill_plugin::{Registry, ServedDestination};
-use waybill_rules::ids::{DestinationId, JobId};
+use waybill_rules::ids::{AttemptId, DestinationId, JobId};
 use waybill_rules::job::model::ClaimedJob;
 use waybill_rules::job::remedy::Remedy;
 use waybill_rules::job::status::Status;
@@ -382,7 +382,7 @@ impl WakeupHandler {
     async fn run_attempt(&self, job: ClaimedJob, served: ServedDestination, facts: &PolicyFacts) -> Option<LastWrite> {
         let ServedDestination { bundle, destination } = served;
         let (stop, began) = (StopSignal::new(), Instant::now());
-        let lease = self.keeper.keep(job.id, job.attempt, stop.clone());
+        let lease = self.keeper.keep(JobId(job.id), AttemptId(job.attempt), stop.clone());
         let _watched = self.watcher.watch(job.attempt, stop.clone());
         let record: Arc<dyn attempt::AttemptRecord> = Arc::new(JobRecord {
             pool: self.pool.clone(),

@@ -1,7 +1,7 @@
 //! A type for each kind of id, so that the compiler rejects a call whose ids are in the wrong order.
 //!
-//! A function that takes several ids takes these types. Records such as [`Job`](crate::job::model::Job) keep plain
-//! `Uuid`s in their named fields, because the released library exports them.
+//! A function that takes several ids takes these types. Records such as [`Job`](crate::job::model::Job) have plain
+//! `Uuid`s, because their fields are named.
 
 use uuid::Uuid;
 

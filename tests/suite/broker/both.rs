@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use uuid::Uuid;
 use waybill_broker::{Nats, NatsSettings, Published, Publisher, Receiver, Wakeup};
+use waybill_rules::ids::JobId;
 use waybill_rules::job::status::Role;
 use waybill_tests::nats::NatsServer;
 use waybill_tests::{SeededDatabase, failover, wait};
@@ -98,10 +99,10 @@ async fn brk_01_out_07_each_message_reaches_one_consumer_although_it_is_publishe
         for _ in 0..12 {
             let job = broker.db.queued().await?;
             let message = publish(&broker.publisher, job).await?;
-            assert_eq!(broker.publisher.publish(message, job).await?, Published::Duplicate);
+            assert_eq!(broker.publisher.publish(message, JobId(job)).await?, Published::Duplicate);
             published.insert(message);
         }
-        assert_eq!(broker.publisher.publish(Uuid::new_v4(), Uuid::new_v4()).await?, Published::NothingToWake);
+        assert_eq!(broker.publisher.publish(Uuid::new_v4(), JobId(Uuid::new_v4())).await?, Published::NothingToWake);
         while !published.is_empty() {
             let (one, other) = tokio::try_join!(broker.next(HOLD), broker.next(HOLD))?;
             assert!(published.remove(&one.message) && published.remove(&other.message));

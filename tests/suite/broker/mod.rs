@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 use waybill_broker::{Published, Publisher, Receiver};
+use waybill_rules::ids::JobId;
 use waybill_rules::job::status::Role;
 use waybill_store::{self as store, ClaimedEntry, Pool};
 use waybill_tests::SeededDatabase;
@@ -29,7 +30,7 @@ pub async fn publisher(db: &SeededDatabase) -> anyhow::Result<Publisher> {
 /// Publishes a wake-up for a queued job, and returns its message id.
 pub async fn publish(publisher: &Publisher, job: Uuid) -> anyhow::Result<Uuid> {
     let message = Uuid::new_v4();
-    let published = publisher.publish(message, job).await?;
+    let published = publisher.publish(message, JobId(job)).await?;
     anyhow::ensure!(published == Published::Accepted, "{published:?}");
     Ok(message)
 }

@@ -5,6 +5,7 @@ use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
 use waybill_broker::{Published, Wakeup};
+use waybill_rules::ids::JobId;
 use waybill_rules::job::status::Role;
 use waybill_store::NewJob;
 use waybill_tests::{SeededDatabase, wait};
@@ -150,7 +151,7 @@ async fn brk_03_a_job_that_is_woken_repeatedly_has_only_one_wakeup_besides_those
     assert!(receiver.hand_back(&held, Duration::from_hours(1)).await?, "it is still there");
     let last = publish(&publisher, job).await?;
     // A publish that is repeated changes nothing.
-    assert_eq!(publisher.publish(last, job).await?, Published::Duplicate);
+    assert_eq!(publisher.publish(last, JobId(job)).await?, Published::Duplicate);
     assert_eq!((wakeups(job).await?, wakeups(beside).await?), (1, 1));
     let received = receiver.receive(&[db.destination], 10).await?;
     assert!(received.iter().any(|wakeup| wakeup.message == last), "{received:?}");
@@ -161,11 +162,11 @@ async fn brk_03_a_job_that_is_woken_repeatedly_has_only_one_wakeup_besides_those
 async fn out_07_a_message_that_is_published_twice_is_one_wakeup() -> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     let (publisher, job, message) = (publisher(&db).await?, db.queued().await?, Uuid::new_v4());
-    assert_eq!(publisher.publish(message, job).await?, Published::Accepted);
-    assert_eq!(publisher.publish(message, job).await?, Published::Duplicate);
+    assert_eq!(publisher.publish(message, JobId(job)).await?, Published::Accepted);
+    assert_eq!(publisher.publish(message, JobId(job)).await?, Published::Duplicate);
     assert_eq!(one(&db, "worker-1").await?.message, message);
     // It is also a duplicate while a worker holds it.
-    assert_eq!(publisher.publish(message, job).await?, Published::Duplicate);
+    assert_eq!(publisher.publish(message, JobId(job)).await?, Published::Duplicate);
     assert_eq!(receiver(&db, "worker-2").receive(&[db.destination], 10).await?, []);
     Ok(())
 }
@@ -174,8 +175,8 @@ async fn out_07_a_message_that_is_published_twice_is_one_wakeup() -> anyhow::Res
 async fn out_07_a_job_that_is_gone_or_not_queued_has_nothing_to_be_woken_for() -> anyhow::Result<()> {
     let db = SeededDatabase::with_clock().await?;
     let publisher = publisher(&db).await?;
-    assert_eq!(publisher.publish(Uuid::new_v4(), db.running().await?.job).await?, Published::NothingToWake);
-    assert_eq!(publisher.publish(Uuid::new_v4(), Uuid::new_v4()).await?, Published::NothingToWake);
+    assert_eq!(publisher.publish(Uuid::new_v4(), JobId(db.running().await?.job)).await?, Published::NothingToWake);
+    assert_eq!(publisher.publish(Uuid::new_v4(), JobId(Uuid::new_v4())).await?, Published::NothingToWake);
     assert_eq!(db.count("SELECT count(*) FROM wakeups").await?, 0);
     Ok(())
 }

@@ -6,13 +6,11 @@ use super::sources;
 
 /// The parameters for which there is a type of id.
 const TYPED: [&str; 4] = ["job", "attempt", "destination", "tenant"];
-/// The released library exports functions of these files, so their signatures cannot change.
-const RELEASED: [&str; 3] = ["host/src/compat/", "host/broker/src/publisher.rs", "host/delivery/src/lease_keeper.rs"];
 
 #[test]
 fn tidy_no_function_takes_ids_that_a_caller_could_swap() -> anyhow::Result<()> {
     for source in sources::product()? {
-        if !RELEASED.iter().any(|released| source.path.starts_with(released)) && source.text.contains("Uuid") {
+        if source.text.contains("Uuid") {
             assert_eq!(with_plain_ids(&source.syntax()?), [""; 0], "{}", source.path.display());
         }
     }

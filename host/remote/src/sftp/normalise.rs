@@ -4,8 +4,6 @@
 //! But ProFTPD and MINA reply 11 for "exists", old servers leave the strings out, and names can have any encoding. The
 //! packets are rewritten so that the session can recover the original values:
 //! - The raw status code is put, in decimal, into the status's unused language tag.
-//! - A handle that is not text becomes `hex:` and its bytes, and is converted back in requests. Only users of the
-//!   released library `waybill`, which exports these functions, still need that.
 //! - A name that is not UTF-8 is percent-escaped, and its unused long name is set to `escaped`. A request to open or
 //!   observe it gets the original bytes back.
 //!
@@ -18,7 +16,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
-use data_encoding::HEXLOWER_PERMISSIVE;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::transport::connection_state::ConnectionState;
@@ -28,24 +25,13 @@ use crate::transport::readable::{RAW, on_the_wire, readable};
 pub(super) const LARGEST_PACKET: usize = 256 * 1024;
 /// Marks a name that had to be escaped.
 pub(super) const ESCAPED: &str = "escaped";
-/// The prefix of a handle that is spelled in hexadecimal.
-const HEX: &str = "hex:";
 
 const OPEN: u8 = 3;
-const CLOSE: u8 = 4;
-const READ: u8 = 5;
-const WRITE: u8 = 6;
-const FSTAT: u8 = 8;
-const FSETSTAT: u8 = 10;
 const OPENDIR: u8 = 11;
-const READDIR: u8 = 12;
 const STAT: u8 = 17;
 const STATUS: u8 = 101;
-const HANDLE: u8 = 102;
 const NAME: u8 = 104;
 const ATTRS: u8 = 105;
-const EXTENDED: u8 = 200;
-const FSYNC: &[u8] = b"fsync@openssh.com";
 
 /// `SSH_FX_FAILURE`, which is all that protocol version 3 can report for most errors.
 const FAILURE: u32 = 4;
@@ -70,7 +56,6 @@ pub fn reply(packet: &[u8]) -> Result<Option<Vec<u8>>, MalformedPacket> {
     let fields = Fields(body);
     let normal = match kind {
         STATUS => status(fields).map(Normalisation::Rewritten),
-        HANDLE => handle(fields),
         NAME => names(fields).map(Normalisation::Rewritten),
         ATTRS => attributes_alone(fields),
         _ => Some(Normalisation::Unchanged),
@@ -81,39 +66,17 @@ pub fn reply(packet: &[u8]) -> Result<Option<Vec<u8>>, MalformedPacket> {
     }
 }
 
-/// Restores the raw handle or name in a packet to the server, given without its length. Returns `None` if it needs no
-/// change.
+/// Restores the raw name in a packet to the server, given without its length. Returns `None` if it needs no change.
 pub fn request(packet: &[u8]) -> Option<Vec<u8>> {
-    let (&kind, body) = packet.split_first()?;
+    let (&kind, body) = packet.split_first().filter(|(kind, _)| [OPEN, OPENDIR, STAT].contains(kind))?;
     let mut fields = Fields(body);
     let id = fields.u32()?;
-    let before = match kind {
-        OPEN | OPENDIR | STAT | CLOSE | READ | WRITE | FSTAT | FSETSTAT | READDIR => None,
-        EXTENDED => match fields.string()? {
-            FSYNC => Some(FSYNC),
-            _ => return None,
-        },
-        _ => return None,
-    };
-    let spelled = fields.string()?;
-    let raw = if matches!(kind, OPEN | OPENDIR | STAT) {
-        on_the_wire(std::str::from_utf8(spelled).ok().filter(|path| path.contains(RAW))?).into_owned()
-    } else {
-        raw_handle(spelled)?
-    };
+    let path = std::str::from_utf8(fields.string()?).ok().filter(|path| path.contains(RAW))?;
     let mut out = vec![kind];
     put_u32(&mut out, id);
-    if let Some(name) = before {
-        put_string(&mut out, name);
-    }
-    put_string(&mut out, &raw);
+    put_string(&mut out, &on_the_wire(path));
     out.extend_from_slice(fields.0);
     Some(out)
-}
-
-/// The length that a handle has on the wire.
-pub(super) fn handle_length(handle: &[u8]) -> usize {
-    raw_handle(handle).map_or(handle.len(), |raw| raw.len())
 }
 
 /// The raw code that [`reply`] wrote into a status's language tag.
@@ -139,21 +102,6 @@ fn status(mut fields: Fields<'_>) -> Option<Vec<u8>> {
     put_string(&mut out, message);
     put_string(&mut out, code.to_string().as_bytes());
     Some(out)
-}
-
-fn handle(mut fields: Fields<'_>) -> Option<Normalisation> {
-    let (id, raw) = (fields.u32()?, fields.string()?);
-    if std::str::from_utf8(raw).is_ok_and(|text| !text.starts_with(HEX)) {
-        return Some(Normalisation::Unchanged);
-    }
-    let mut out = vec![HANDLE];
-    put_u32(&mut out, id);
-    put_string(&mut out, format!("{HEX}{}", HEXLOWER_PERMISSIVE.encode(raw)).as_bytes());
-    Some(Normalisation::Rewritten(out))
-}
-
-fn raw_handle(handle: &[u8]) -> Option<Vec<u8>> {
-    HEXLOWER_PERMISSIVE.decode(handle.strip_prefix(HEX.as_bytes())?).ok()
 }
 
 fn names(mut fields: Fields<'_>) -> Option<Vec<u8>> {

@@ -15,7 +15,6 @@ use tokio::time::Instant;
 use waybill_rules::job::facts::Sha256;
 use waybill_spool::FileHasher;
 
-use super::normalise::handle_length;
 use super::session::{END_OF_FILE, Inner, Session};
 use super::window::TransferWindow;
 use crate::error::{CreateError, Refusal, RemoteError};
@@ -233,7 +232,7 @@ impl Inner {
     ) -> Result<(), RemoteError> {
         let mut all_sent = Some(all_sent);
         let packet = if self.transport.write_length.is_some() { LARGE_PACKET } else { SSH_PACKET };
-        let piece = packet.saturating_sub(WRITE_OVERHEAD + handle_length(handle.as_bytes()));
+        let piece = packet.saturating_sub(WRITE_OVERHEAD + handle.as_bytes().len());
         let piece = self
             .transport
             .write_length

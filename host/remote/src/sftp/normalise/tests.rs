@@ -6,6 +6,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 use super::*;
 
+const WRITE: u8 = 6;
+const HANDLE: u8 = 102;
+
 fn string(bytes: &[u8]) -> Vec<u8> {
     framed(bytes)
 }
@@ -32,23 +35,6 @@ fn del_12_a_status_without_its_strings_is_completed() {
     let lying = packet(STATUS, &[&7_u32.to_be_bytes(), &4_u32.to_be_bytes(), &900_u32.to_be_bytes(), b"no"]);
     let mended = reply(&lying).unwrap().unwrap();
     assert!(mended.windows(2).any(|bytes| bytes == b"no"), "the words that are there are kept");
-}
-
-#[test]
-fn del_12_handles_are_spelt_in_text_and_come_back_as_they_were() {
-    for raw in [&b"\x00\x85\xff"[..], b"hex:00", b"", b"h1", b"\0\0\0\x05"] {
-        let reported = packet(HANDLE, &[&1_u32.to_be_bytes(), &string(raw)]);
-        let mended = reply(&reported).unwrap().unwrap_or_else(|| reported.clone());
-        let spelt = Fields(&mended[5..]).string().unwrap();
-        let text = std::str::from_utf8(spelt).unwrap();
-        assert_eq!(handle_length(text.as_bytes()), raw.len());
-        let write = packet(WRITE, &[&2_u32.to_be_bytes(), &string(spelt), &9_u64.to_be_bytes(), &string(b"data")]);
-        let wire = packet(WRITE, &[&2_u32.to_be_bytes(), &string(raw), &9_u64.to_be_bytes(), &string(b"data")]);
-        assert_eq!(request(&write).unwrap_or(write), wire);
-        let fsync = packet(EXTENDED, &[&3_u32.to_be_bytes(), &string(FSYNC), &string(spelt)]);
-        let wire = packet(EXTENDED, &[&3_u32.to_be_bytes(), &string(FSYNC), &string(raw)]);
-        assert_eq!(request(&fsync).unwrap_or(fsync), wire);
-    }
 }
 
 #[test]
