@@ -56,6 +56,11 @@ impl ApiHost {
         Ok(Self { host, admin, acme })
     }
 
+    /// Closes only the problem of a job, which no command does.
+    pub fn dismiss(&self, job: &str) -> Reply {
+        self.admin.post("/v1/dismissals", &json!({ "jobs": [job], "reason": "seen" }))
+    }
+
     /// A client with a new token, made with these options of `token create`.
     pub fn client(&self, options: &str) -> ApiClient {
         ApiClient {

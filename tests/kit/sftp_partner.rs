@@ -188,6 +188,11 @@ impl SftpPartner {
         self.ok(&format!("waybill job list --key {key} --json")).json()[0].clone()
     }
 
+    /// The job's terms, such as its serial number, as `job explain --full --json` has them.
+    pub fn details(&self, job: &str) -> serde_json::Value {
+        self.ok(&format!("waybill job explain {job} --full --json")).json()["details"].clone()
+    }
+
     pub fn explain(&self, job: &str) -> CommandOutput {
         self.ok(&format!("waybill job explain {job} --full"))
     }

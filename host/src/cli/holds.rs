@@ -1,7 +1,6 @@
-//! `waybill job approve`, `job give-up`, `job adopt`, `job remove-file` and `partner serial`.
+//! `waybill job adopt`, `job remove-file` and `partner serial`.
 
 use waybill_api::requests::fields::Words;
-use waybill_api::requests::holds::ReleaseTurn;
 use waybill_api::requests::kept_files::RemoveKeptFile;
 use waybill_api::requests::replacements::AdoptFile;
 use waybill_api::requests::serial::{NumberDecision, ShowSerial, StateSerial};
@@ -39,11 +38,6 @@ impl WaitingJob {
                 command(&Action::Replace { job: adopted.about.job, file_removed: false, is_unknown: false })
             ),
         )
-    }
-
-    pub async fn release(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let request = ReleaseTurn { job: self.target.job, reason: Words(self.reason) };
-        output.done(&backend.ask(&self.target.tenant, Some(&self.by), request).await?, "")
     }
 }
 

@@ -12,7 +12,6 @@ mod config;
 mod console;
 mod database;
 pub mod demo;
-mod destination;
 mod help;
 mod holds;
 mod job;
@@ -33,9 +32,7 @@ mod recover;
 mod row;
 mod row_table;
 mod saved_files;
-mod schedule;
 mod serve;
-mod standing_order;
 mod tenant;
 mod token;
 mod verbs;
@@ -115,12 +112,6 @@ enum Command {
     Answer(answer::AnswerCommand),
     Console(console::Console),
     Doctor(doctor::Doctor),
-    /// `waybill partner` has superseded these commands, which keep working.
-    #[command(subcommand, hide = true)]
-    Destination(destination::DestinationCommand),
-    /// `waybill partner show`, `partner resume`, `job retry` and `job give-up` have superseded these commands, which keep working.
-    #[command(subcommand, hide = true)]
-    Schedule(schedule::ScheduleCommand),
     Audit(audit::Audit),
     /// Run a host: deliver jobs, recover interrupted ones, watch the partners directory.
     ///
@@ -232,14 +223,12 @@ async fn run(common: &Common, output: Output, command: Command) -> anyhow::Resul
         }
         Command::Config(command) => Box::pin(command.run(common.config.as_deref(), &backend, output)).await,
         Command::Migrate(command) => Box::pin(command.run(&backend.config, common.embedded, output)).await,
-        Command::Destination(command) => Box::pin(command.run(&backend, output)).await,
         Command::Partner(command) => Box::pin(command.run(&backend, output)).await,
         Command::Database(command) => Box::pin(command.run(&backend, output)).await,
         Command::Tenant(command) => Box::pin(command.run(&backend, output)).await,
         Command::Job(command) => Box::pin(command.run(&backend, output)).await,
         Command::Row(command) => Box::pin(command.run(&backend, output)).await,
         Command::Answer(command) => Box::pin(command.run(&backend, output)).await,
-        Command::Schedule(command) => Box::pin(command.run(&backend, output)).await,
         Command::Host(command) => Box::pin(command.run(&backend, output)).await,
         Command::Token(command) => Box::pin(command.run(&backend, output)).await,
         Command::Outbox(command) => Box::pin(command.run(&backend, output)).await,

@@ -8,7 +8,7 @@ use waybill_api::Operation as _;
 use waybill_api::requests::fields::Words;
 use waybill_api::requests::job_reads::ShowJob;
 use waybill_api::requests::owed_rows::LookUpRows;
-use waybill_api::requests::rows::{ConfirmRows, FindRow, ReleaseRows, SkipRows, YesOrNo};
+use waybill_api::requests::rows::{FindRow, ReleaseRows, SkipRows};
 use waybill_operations::row_words::{LOOKED_UP_COLUMNS, looked_up_cells};
 use waybill_operations::rows::{FoundRow, MOST_KEY_BYTES, NextStep, StoryKind};
 use waybill_operations::words::{at, counted};
@@ -16,7 +16,7 @@ use waybill_operations::words::{at, counted};
 use super::arguments::{By, Tenant, UsageError, job_name, pair, words};
 use super::backend::Backend;
 use super::output::{Ended, Output, table};
-use super::owed_rows::{Balance, Owed};
+use super::owed_rows::Owed;
 use super::row_table;
 
 #[derive(Debug, clap::Subcommand)]
@@ -50,9 +50,6 @@ waybill row find --csv partner:bank state:returned month:last --as ada@example.c
         #[command(flatten)]
         by: By,
     },
-    /// Compare the ledger with the source database.
-    #[command(hide = true, after_help = "`waybill partner balance` has superseded this command, which keeps working.")]
-    Balance(Balance),
     /// List the rows that are still owed to a destination, and why.
     ///
     /// Requires the downloader role, and is recorded in the audit log.
@@ -81,13 +78,9 @@ waybill row skip acme --keys received.csv --reason 'the partner has listed them'
     /// Send rows again, in the next file whose query returns them.
     ///
     /// To send only the rows that a partner has refused, use `waybill job retry`.
-    #[command(
-        name = "resend",
-        alias = "release",
-        after_help = "Examples:\n  waybill row resend acme 4711 4712 --reason 'the bank has returned them'\n  \
-waybill row resend --job payments-0612 --reason 'the bank has discarded the file' --dry-run"
-    )]
-    Release {
+    #[command(after_help = "Examples:\n  waybill row resend acme 4711 4712 --reason 'the bank has returned them'\n  \
+waybill row resend --job payments-0612 --reason 'the bank has discarded the file' --dry-run")]
+    Resend {
         /// The destination's name or id. Not needed with --job.
         #[arg(required_unless_present = "job")]
         destination: Option<String>,
@@ -99,32 +92,10 @@ waybill row resend --job payments-0612 --reason 'the bank has discarded the file
         /// Send all rows of this job's file again.
         #[arg(long, value_parser = job_name, conflicts_with_all = ["key", "key_file"])]
         job: Option<String>,
-        /// Send only the job's refused rows again.
-        #[arg(long, hide = true, requires = "job", conflicts_with_all = ["key", "key_file", "query"])]
-        refused: bool,
         /// Send all rows again even though the partner refused only part of the file, or has another copy. Use this
         /// only if the partner confirms that they processed none of the rows.
-        #[arg(long, requires = "job", conflicts_with = "refused")]
+        #[arg(long, requires = "job")]
         anyway: bool,
-    },
-    /// Confirm that the ledger includes every row that was sent, or answer the question that blocks jobs.
-    #[command(hide = true, after_help = "`waybill partner resume` has superseded this command, which keeps working.")]
-    Confirm {
-        /// The destination's name or id.
-        destination: String,
-        /// The answer to the question. Yes always means that previously sent rows still count as sent.
-        #[arg(long, value_parser = ["yes", "no"])]
-        answer: Option<String>,
-        /// Confirm even though the ledger is missing the rows of a delivery that is known to have arrived.
-        #[arg(long)]
-        anyway: bool,
-        /// How you verified this, for the audit log.
-        #[arg(long, value_name = "WORDS", value_parser = words)]
-        reason: String,
-        #[command(flatten)]
-        tenant: Tenant,
-        #[command(flatten)]
-        by: By,
     },
 }
 
@@ -153,7 +124,6 @@ impl RowCommand {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let why = |reason: Option<String>| Words(reason.unwrap_or_else(|| "a dry run".to_owned()));
         match self {
-            Self::Balance(command) => Box::pin(command.run(backend, output)).await,
             Self::Owed(command) => Box::pin(command.run(backend, output)).await,
             Self::Find { key: keys, key_file: Some(path), destination, query, tenant, by, .. } => {
                 let request = LookUpRows {
@@ -198,7 +168,7 @@ impl RowCommand {
                 };
                 output.done(&backend.ask(&tenant, (!dry_run).then_some(&by), request).await?, "")
             }
-            Self::Release { destination, decision, key: keys, job, refused, anyway } => {
+            Self::Resend { destination, decision, key: keys, job, anyway } => {
                 let RowDecision { query, key_file, reason, dry_run, tenant, by } = decision;
                 let key_file = key_file.as_deref().map(read_keys).transpose()?;
                 let session = backend.open(ReleaseRows::ROUTE.login, &tenant, (!dry_run).then_some(&by)).await?;
@@ -213,7 +183,7 @@ impl RowCommand {
                     keys,
                     key_file,
                     job,
-                    refused,
+                    refused: false,
                     only_own_file: false,
                     selected: None,
                     anyway,
@@ -221,11 +191,6 @@ impl RowCommand {
                     dry_run,
                 };
                 output.done(&session.call(request).await?, "")
-            }
-            Self::Confirm { destination, answer, anyway, reason, tenant, by } => {
-                let answer = answer.map(|word| if word == "yes" { YesOrNo::Yes } else { YesOrNo::No });
-                let request = ConfirmRows { destination, answer, anyway, reason: Words(reason) };
-                output.done(&backend.ask(&tenant, Some(&by), request).await?, "")
             }
         }
     }

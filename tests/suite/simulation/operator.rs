@@ -7,6 +7,7 @@ use anyhow::{Result, bail, ensure};
 use uuid::Uuid;
 use waybill_operations::explain::{AnswerKind, DeliveryState, Story};
 use waybill_operations::owed::attention;
+use waybill_operations::owed::dismiss::{OneDismissal, dismiss};
 use waybill_operations::{Action, JobRef, OperationError, jobs, rows};
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::attention::AttentionKind;
@@ -168,13 +169,16 @@ impl World {
                     .listed
                     .iter()
                     .all(|one| one.job != Some(id)) => {}
-            Some(Action::Dismiss(_)) => drop(self.db.decide("dismiss", id, "")?.says(0, &[])),
+            Some(Action::Dismiss(_)) => {
+                let dismissal = self.dismiss(id).await?;
+                ensure!(dismissal.is_done(), "{}", dismissal.sentence);
+            }
             None if rows_will_follow(&story) => {}
             None if may_have_been_resent(&story) => {
                 let lacking = self.lacking_with(RowStanding::Refused).await?;
                 if !lacking.is_empty() {
                     self.release(None, false, &lacking).await?;
-                } else if self.db.decide("dismiss", id, "")?.said.contains("give-up") {
+                } else if self.dismiss(id).await?.sentence.contains("give-up") {
                     self.write_off(job).await?;
                 }
             }
@@ -218,6 +222,11 @@ impl World {
             self.table.entry(id).and_modify(|row| (row.is_bad, row.version, row.at) = (false, row.version + 1, now));
         }
         Ok(())
+    }
+
+    async fn dismiss(&self, job: Uuid) -> Result<OneDismissal> {
+        let (by, reason) = decision();
+        Ok(dismiss(&self.db.api, self.db.tenant, None, &job.to_string(), &by, &reason).await?)
     }
 
     async fn decide_missed_rows(&mut self) -> Result<()> {

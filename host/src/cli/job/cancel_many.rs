@@ -5,32 +5,18 @@ use waybill_api::requests::fields::Words;
 use waybill_rules::job::status::Role;
 
 use super::list::listed;
-use crate::cli::arguments::{By, Tenant, TimeZone, job_name, words};
+use crate::cli::arguments::{By, Tenant, TimeZone};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 
-#[derive(Debug, clap::Args)]
-pub(in crate::cli) struct CancelMany {
-    /// The jobs, each by its delivery key or its id; at most 500.
-    #[arg(value_name = "JOB", required_unless_present = "search", conflicts_with = "search", value_parser = job_name)]
+pub(super) struct CancelMany {
     pub jobs: Vec<String>,
-    /// Show the open jobs that match, as in `job list --search`, and ask before canceling them.
-    #[arg(long)]
     pub search: Option<String>,
-    #[command(flatten)]
     pub time_zone: TimeZone,
-    /// Cancel what the search finds without asking.
-    #[arg(long, requires = "search")]
     pub yes: bool,
-    /// Only list the jobs.
-    #[arg(long)]
     pub dry_run: bool,
-    /// The reason, for the audit log.
-    #[arg(long, value_name = "WORDS", value_parser = words)]
     pub reason: String,
-    #[command(flatten)]
     pub tenant: Tenant,
-    #[command(flatten)]
     pub by: By,
 }
 

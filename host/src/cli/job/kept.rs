@@ -1,8 +1,8 @@
-//! `waybill job files` and `job preview`: what is kept of a job.
+//! `waybill job preview`: what is kept of a job.
 
 use waybill_api::Operation;
-use waybill_api::requests::kept_files::{ListKeptFiles, PreviewKeptFile};
-use waybill_operations::jobs::kept::{Comparison, FilePreview, KeptFileSummary, RowChange, RowChanges, caption};
+use waybill_api::requests::kept_files::PreviewKeptFile;
+use waybill_operations::jobs::kept::{Comparison, FilePreview, RowChange, RowChanges, caption};
 use waybill_operations::row_words::sums_and_rows;
 use waybill_operations::words::{bounded, counted};
 use waybill_rules::keeping::RowTable;
@@ -10,30 +10,6 @@ use waybill_rules::keeping::RowTable;
 use crate::cli::arguments::{By, OneJob};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
-
-pub(super) async fn list(backend: &Backend, target: OneJob, output: Output) -> anyhow::Result<Ended> {
-    let kept = backend.ask(&target.tenant, None, ListKeptFiles { job: target.job }).await?;
-    output.answer(&kept, || {
-        let files = kept.files.iter().map(facts);
-        let checksum =
-            kept.checksum_to_approve.iter().map(|checksum| format!("The checksum to approve is {checksum}."));
-        files.chain(checksum).chain(kept.why_none.clone()).collect::<Vec<_>>().join("\n\n")
-    })?;
-    Ok(Ended::Done)
-}
-
-fn facts(file: &KeptFileSummary) -> String {
-    let mut lines = vec![
-        file.name.clone(),
-        format!("size      {}", file.size()),
-        format!("SHA-256   {}", file.sha256),
-        format!("state     {} (job {})", file.state, file.job),
-        format!("content   {}", file.keeping()),
-    ];
-    lines.extend(file.approver().zip(file.approved_at).map(|(by, at)| format!("approved  {at} by {by}")));
-    lines.extend(file.waits_because.as_ref().map(|why| format!("note      {why}")));
-    lines.join("\n  ")
-}
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Preview {

@@ -7,8 +7,6 @@ mod approve;
 mod cancel;
 mod cancel_many;
 mod create;
-mod decide;
-mod dismiss;
 mod download;
 mod edit;
 pub(super) mod file;
@@ -16,14 +14,13 @@ mod give_up;
 mod kept;
 mod list;
 mod look;
-mod replace;
 mod replace_unsent;
 mod resend;
 mod retry;
 mod selection;
 mod settle;
 mod show;
-mod superseded;
+mod statements;
 mod waiting;
 mod watch;
 
@@ -192,43 +189,6 @@ Exit code 0: removed; 3: no such job; 4: nothing is kept, or it may still be nee
 Exit code 0: adopted; 3: no such job; 4: refused, with the reason."
     )]
     Adopt(super::holds::WaitingJob),
-    /// Show a job's current state and terms.
-    #[command(hide = true, after_help = "`waybill job explain` has superseded this command, which keeps working.")]
-    Show(OneJob),
-    /// Print all that is recorded about a job, with its evidence, as JSON.
-    #[command(
-        hide = true,
-        after_help = "`waybill job explain --history` has superseded this command, which keeps working."
-    )]
-    History(OneJob),
-    /// List a job's kept file, or all files of its set, with their checksums.
-    #[command(hide = true, after_help = "`waybill job preview` has superseded this command, which keeps working.")]
-    Files(OneJob),
-    /// Cancel several jobs: those that you name, or those that a search shows you. Each gets its own result.
-    #[command(hide = true, after_help = "`waybill job cancel` has superseded this command, which keeps working.")]
-    CancelMany(cancel_many::CancelMany),
-    /// Dismiss the alerts for files that failed, were rejected or refused, or are overdue.
-    #[command(hide = true, after_help = "`waybill job give-up` has superseded this command, which keeps working.")]
-    Dismiss(dismiss::Dismiss),
-    /// Let later jobs of an ordered destination pass a failed one, which can then no longer be replaced.
-    #[command(hide = true, after_help = "`waybill job give-up` has superseded this command, which keeps working.")]
-    Release(super::holds::WaitingJob),
-    /// Deliver a job's file again, with a replacement job.
-    #[command(hide = true, after_help = "`waybill job retry` has superseded this command, which keeps working.")]
-    Replace(replace::Replace),
-    /// Replace all failed jobs of a destination that cannot have reached the partner.
-    #[command(
-        hide = true,
-        after_help = "`waybill job retry --destination` has superseded this command, which keeps working."
-    )]
-    ReplaceUnsent(replace_unsent::ReplaceUnsent),
-    /// Settle an unknown outcome, or close a job that is paused as delivered, after asking the partner. This cannot be
-    /// undone.
-    #[command(hide = true, after_help = "`waybill job settle` has superseded this command, which keeps working.")]
-    Reconcile(superseded::Reconcile),
-    /// Correct a recorded outcome that turned out to be wrong. This is possible only once.
-    #[command(hide = true, after_help = "`waybill job settle` has superseded this command, which keeps working.")]
-    Correct(superseded::Correct),
 }
 
 impl JobCommand {
@@ -239,28 +199,18 @@ impl JobCommand {
             Self::Look(command) => Box::pin(command.run(backend, output)).await,
             Self::Edit(command) => Box::pin(command.run(backend, output)).await,
             Self::Cancel(command) => Box::pin(command.run(backend, output)).await,
-            Self::CancelMany(command) => Box::pin(command.run(backend, output)).await,
-            Self::Dismiss(command) => Box::pin(command.run(backend, output)).await,
             Self::GiveUp(command) => Box::pin(command.run(backend, output)).await,
-            Self::Replace(command) => Box::pin(command.run(backend, output)).await,
             Self::Retry(command) => Box::pin(command.run(backend, output)).await,
             Self::Settle(command) => Box::pin(command.run(backend, output)).await,
             Self::Resend(command) => Box::pin(command.run(backend, output)).await,
-            Self::ReplaceUnsent(command) => Box::pin(command.run(backend, output)).await,
-            Self::Reconcile(command) => Box::pin(command.run(backend, output)).await,
-            Self::Correct(command) => Box::pin(command.run(backend, output)).await,
             Self::Answers(command) => Box::pin(command.run(backend, output)).await,
-            Self::Files(target) => Box::pin(kept::list(backend, target, output)).await,
             Self::Preview(command) => Box::pin(command.run(backend, output)).await,
             Self::Download(command) => Box::pin(command.run(backend, output)).await,
             Self::RemoveFile(command) => Box::pin(command.remove_file(backend, output)).await,
             Self::Approve(command) => Box::pin(command.run(backend, output)).await,
-            Self::Release(command) => command.release(backend, output).await,
             Self::Adopt(command) => command.adopt(backend, output).await,
-            Self::Show(target) => show::show(backend, target, output).await,
             Self::Explain(command) => show::explain(backend, command, output).await,
             Self::Receipt(target) => show::receipt(backend, target, output).await,
-            Self::History(target) => show::history(backend, target).await,
             Self::Watch(command) => command.run(backend, output).await,
         }
     }

@@ -5,7 +5,7 @@ use waybill_api::verbs as api;
 use waybill_rules::job::status::Role;
 
 use super::Waiting;
-use super::replace::Statements;
+use super::statements::Statements;
 use crate::cli::arguments::{By, OneJob, UsageError, own};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};

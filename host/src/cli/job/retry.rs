@@ -9,9 +9,9 @@ use waybill_rules::job::status::Role;
 use waybill_store::Timestamp;
 
 use super::Waiting;
-use super::replace::Statements;
 use super::replace_unsent::replace_unsent;
 use super::selection::Selection;
+use super::statements::Statements;
 use crate::cli::arguments::{By, Tenant, UsageError, job_name, timestamp, words};
 use crate::cli::backend::{Backend, Session};
 use crate::cli::output::{Ended, Output};

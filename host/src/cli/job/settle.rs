@@ -1,11 +1,12 @@
 //! `waybill job settle`: a named person states whether a file has arrived, whatever is recorded so far.
 
+use uuid::Uuid;
 use waybill_api::requests::decisions;
 use waybill_api::verbs as api;
 use waybill_operations::Outcome;
 use waybill_rules::job::status::{FailureReason, Role};
 
-use super::decide::Deciding;
+use crate::cli::arguments::{By, OneJob, own};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 use crate::cli::verbs;
@@ -13,7 +14,21 @@ use crate::cli::verbs;
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Settle {
     #[command(flatten)]
-    deciding: Deciding,
+    target: OneJob,
+    /// The attempt that the decision applies to [default: the job's current attempt].
+    #[arg(long, value_name = "UUID")]
+    attempt: Option<Uuid>,
+    /// The reason, for the audit log.
+    #[arg(long, value_name = "WORDS", value_parser = own)]
+    reason: String,
+    /// Where to find the evidence: a ticket, an email, a log.
+    #[arg(long, value_name = "REF", value_parser = own)]
+    evidence: String,
+    #[command(flatten)]
+    by: By,
+    /// Only show what is recorded and what the step means.
+    #[arg(long)]
+    dry_run: bool,
     /// Whether the file reached the partner.
     #[arg(long, value_enum, ignore_case = true)]
     outcome: Found,
@@ -28,7 +43,7 @@ pub(in crate::cli) struct Settle {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum Found {
+enum Found {
     /// The partner has this attempt's file.
     #[value(alias = "completed")]
     Delivered,
@@ -48,7 +63,7 @@ impl From<Found> for Outcome {
 
 impl Settle {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let Deciding { target, attempt, reason, evidence, by, dry_run } = &self.deciding;
+        let Self { target, attempt, reason, evidence, by, dry_run, .. } = &self;
         let session = backend.open(Role::Corrector, &target.tenant, Some(by)).await?;
         let request = api::Settle {
             job: target.job.clone(),
@@ -63,11 +78,24 @@ impl Settle {
         };
         let preview = session.call(request.clone()).await?;
         let decision: decisions::Decision = serde_json::from_value(preview.about.more.clone().into())?;
-        self.deciding.show(&decision, output)?;
+        self.show(&decision, output)?;
         if *dry_run {
             return verbs::print(output, &preview);
         }
         let (attempt, confirm) = (Some(decision.attempt), Some(preview.about.plan_code));
         verbs::print(output, &session.call(api::Settle { attempt, confirm, dry_run: false, ..request }).await?)
+    }
+
+    /// Shows what is recorded and what the decision means.
+    fn show(&self, decision: &decisions::Decision, output: Output) -> anyhow::Result<()> {
+        let decisions::Decision { attempt, was, stood, told, means, .. } = decision;
+        if self.attempt.is_none() && !attempt.is_nil() {
+            output.say(&format!("Using the job's current attempt, {attempt}."))?;
+        }
+        output.say(&format!("Recorded so far ({was}):"))?;
+        for line in told {
+            output.say(&format!("  {line}"))?;
+        }
+        output.say(&format!("  Status: {stood}\nThis step {means}\n"))
     }
 }

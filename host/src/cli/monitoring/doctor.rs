@@ -23,7 +23,6 @@ enum DoctorCommand {
     /// Temporarily silence alerts and notifications for a check's current findings.
     #[command(
         name = "snooze",
-        alias = "acknowledge",
         after_help = "Example:\n  waybill doctor snooze database_settings --for 90d --reason 'our provider turns \
 fsync off' --as ada@example.com\n\nExit code 0: snoozed; 3: no such check; 4: the check finds nothing, or is \
 about files (use `waybill job give-up` for those)."

@@ -1,5 +1,7 @@
 //! The facts of a partner's page in the console.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::partners::ShowSetup;
@@ -11,28 +13,8 @@ use waybill_operations::destinations::status_word;
 use waybill_operations::partners::{DestinationSetup, KeyFacts};
 use waybill_operations::server_check::CheckSummary;
 use waybill_operations::{OperationError, command_line};
-use waybill_rules::job::status::Role;
 
-use crate::cli::arguments::Tenant;
-use crate::cli::backend::{Backend, Session};
-use crate::cli::output::{Ended, Output};
-
-#[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Details {
-    /// The destination's name or id.
-    destination: String,
-    #[command(flatten)]
-    tenant: Tenant,
-}
-
-impl Details {
-    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let session = backend.open(Role::Reader, &self.tenant, None).await?;
-        let (document, text) = read(&session, self.destination, 1, true).await?;
-        output.answer(&document, || text)?;
-        Ok(Ended::Done)
-    }
-}
+use crate::cli::backend::Session;
 
 /// Returns the facts for scripts, and for people.
 pub(super) async fn read(
@@ -45,8 +27,8 @@ pub(super) async fn read(
     let id = profile.summary.destination;
     let mut schedules = session.call(ListSchedules { runs: Some(runs) }).await?;
     schedules.retain(|one| one.destination == id);
-    let remarks = crate::cli::schedule::remarks(&schedules);
-    schedules.retain(|one| !one.removed);
+    let remarks = remarks(&schedules);
+    let (removed, schedules): (Vec<_>, Vec<_>) = schedules.into_iter().partition(|one| one.removed);
     // Without the bundle, what the database knows is still worth showing.
     let setup = match session.call(ShowSetup { destination: id.to_string() }).await {
         Ok(setup) => Ok(setup),
@@ -59,6 +41,7 @@ pub(super) async fn read(
     let mut document = serde_json::to_value(&profile)?;
     if let Some(document) = document.as_object_mut() {
         document.insert("schedules".to_owned(), json!(schedules));
+        document.insert("removed_schedules".to_owned(), json!(removed));
         document.insert("setup".to_owned(), json!(setup.as_ref().ok()));
         document.insert("setup_problem".to_owned(), json!(setup.as_ref().err()));
         document.insert("standing_order".to_owned(), json!(order.about.order));
@@ -66,6 +49,27 @@ pub(super) async fn read(
     let order = order.about.order.is_some().then(|| format!("{}: {}", profile.summary.name, order.sentence));
     let lines = [in_words(&profile, &schedules, &setup, full)].into_iter().chain(order).chain(remarks);
     Ok((document, lines.collect::<Vec<_>>().join("\n")))
+}
+
+/// A line for each problem, open period and warning.
+fn remarks(all: &[ScheduleSummary]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for one in all {
+        let (destination, name) = (&one.destination_name, &one.name);
+        lines.extend(one.problem.iter().map(|problem| format!("{destination} {name}: {problem}")));
+        lines.extend(one.open_periods.iter().map(|open| {
+            format!(
+                "{destination} {name}: the period from {} to {} has no job, because {}",
+                open.start, open.end, open.why
+            )
+        }));
+    }
+    let warnings: BTreeSet<_> = all
+        .iter()
+        .flat_map(|one| one.warnings.iter().map(|warning| format!("{}: {warning}", one.destination_name)))
+        .collect();
+    lines.extend(warnings);
+    lines
 }
 
 fn in_words(

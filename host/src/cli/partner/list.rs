@@ -41,9 +41,7 @@ impl List {
                 Err(error) => return Err(error),
             }
         }
-        crate::cli::destination::List { tenant: Tenant { typed: self.tenant }, retired: self.retired }
-            .run(backend, output)
-            .await
+        super::destination_list::run(backend, &Tenant { typed: self.tenant }, self.retired, output).await
     }
 }
 

@@ -5,17 +5,18 @@
 mod add;
 mod baseline;
 mod check;
-pub(super) mod details;
+mod destination_list;
+mod details;
+mod disable;
 mod list;
-pub(super) mod preview;
+mod preview;
 mod resume;
 mod retire;
-pub(super) mod run_now;
-pub(super) mod sample;
+mod run_now;
+mod sample;
 mod show;
 mod sign;
 mod statement;
-pub(super) mod switch;
 
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
@@ -91,15 +92,12 @@ Exit code 0: shown or recorded; 3: no such destination or job; 4: a file has had
 or an open job needs --keep or --renumber."
     )]
     Serial(super::holds::Serial),
-    /// Enable a disabled destination.
-    #[command(hide = true, after_help = "`waybill partner resume` has superseded this command, which keeps working.")]
-    Enable(switch::Switch),
     /// Disable a destination: its jobs wait until you resume it. Deliveries in progress finish.
     #[command(
         after_help = "Example:\n  waybill partner disable acme --reason 'they move their server' --as ada@example.com\n\n\
 Exit code 0: disabled; 3: no such destination."
     )]
-    Disable(switch::Switch),
+    Disable(disable::Disable),
     /// Retire a destination that is no longer used, and show what is still owed.
     ///
     /// Its schedules and expected files end, it accepts no new jobs, and it is hidden from lists. Nothing is canceled
@@ -126,8 +124,7 @@ impl PartnerCommand {
             Self::Statement(command) => command.run(backend, output).await,
             Self::Check(command) => command.run(backend, output).await,
             Self::Retire(command) => command.run(backend, output).await,
-            Self::Enable(command) => command.enable(backend, output).await,
-            Self::Disable(command) => command.disable(backend, output).await,
+            Self::Disable(command) => command.run(backend, output).await,
         }
     }
 }

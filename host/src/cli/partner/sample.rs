@@ -4,26 +4,16 @@ use comfy_table::Table;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use waybill_api::requests::partners;
 
-use crate::cli::arguments::{By, Tenant, pair};
+use crate::cli::arguments::{By, Tenant};
 use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 
-#[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Sample {
-    /// The destination's name or id.
+pub(super) struct Sample {
     pub destination: String,
-    /// The query's name. Not needed if there is only one.
-    #[arg(long)]
     pub query: Option<String>,
-    /// A parameter of the query. Repeat for several.
-    #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     pub scope: Vec<(String, String)>,
-    /// How many rows, up to 100.
-    #[arg(long, default_value_t = 5)]
     pub rows: u8,
-    #[command(flatten)]
     pub tenant: Tenant,
-    #[command(flatten)]
     pub by: By,
 }
 

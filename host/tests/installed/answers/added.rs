@@ -1,5 +1,6 @@
 //! `waybill answer add`: a person uploads an answer file, or records by hand what the partner has answered.
 
+use super::release_refused;
 use serde_json::json;
 use waybill_tests::ApiHost;
 use waybill_tests::api_host::new_key;
@@ -55,7 +56,7 @@ async fn a_corrected_copy_or_a_manually_recorded_answer_replaces_an_unreadable_a
 async fn a_manually_recorded_answer_needs_no_reader_settles_an_unknown_outcome_and_resends_nothing()
 -> anyhow::Result<()> {
     let acme = payments(&[], "once", "").await?;
-    let _host = acme.host().await?;
+    let acme = ApiHost::of(acme, "").await?;
     acme.collects("pay.csv");
     let job = acme.create("pay");
     acme.becomes(&job, "OutcomeUnknown").await?;
@@ -74,8 +75,6 @@ async fn a_manually_recorded_answer_needs_no_reader_settles_an_unknown_outcome_a
     acme.delivered("after").await?;
     assert_eq!([lines(&acme, "before"), lines(&acme, "after")], [["3,10"], ["2,10"]]);
     record(partly).says(0, &["AlreadyAdded"]);
-    acme.run("waybill row release --job pay --refused --reason twice")
-        .refuses(4, "NothingToRelease")
-        .says(4, &["already"]);
+    release_refused(&acme, "pay").refuses(409, "NothingToRelease").is(409, &["already"]);
     Ok(())
 }

@@ -1,8 +1,9 @@
 //! Duplicate, late or conflicting answers never cause an accepted row to be sent again.
 
+use waybill_tests::ApiHost;
 use waybill_tests::sftp_partner::{DECIDED, KEEPS, REUSED};
 
-use super::{BY_FILE, MANIFEST, answer, read_answers};
+use super::{BY_FILE, MANIFEST, answer, read_answers, release_refused};
 use crate::rows::{add, dump_while_stopped, ids, payments};
 
 const CSV: &str = "builtin = 'csv'\nname = 'out/*.csv'";
@@ -13,7 +14,7 @@ const DISAGREE: &str = "answers conflict";
 async fn a_row_that_was_both_refused_and_accepted_is_not_sent_again() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "keep_files = '1d'").await?;
     read_answers(&acme, CSV, BY_FILE)?;
-    let _host = acme.host().await?;
+    let acme = ApiHost::of(acme, "").await?;
     acme.delivered("a").await?;
     let refusal = format!("{HEADER}a,1,ok,\na,2,rejected,\n");
     answer(&acme, "1.csv", refusal.clone()).await?;
@@ -24,9 +25,7 @@ async fn a_row_that_was_both_refused_and_accepted_is_not_sent_again() -> anyhow:
     answer(&acme, "3.csv", refusal).await?;
     acme.run("waybill doctor").says(4, &["rows_refused"]);
     acme.explain("a").says(0, &[DISAGREE]).omits(&["job retry"]);
-    acme.run("waybill row release --job a --refused --reason again")
-        .refuses(4, "NothingToRelease")
-        .says(4, &["also accepted"]);
+    release_refused(&acme, "a").refuses(409, "NothingToRelease").is(409, &["also accepted"]);
     add(&acme, 3);
     add(&acme, 4);
     acme.delivered("b").await?;
@@ -43,9 +42,7 @@ async fn a_row_that_was_both_refused_and_accepted_is_not_sent_again() -> anyhow:
     acme.ok("waybill job resend b --name copy.csv --reason asked");
     acme.becomes("b/resend-1", "Completed").await?;
     answer(&acme, "7.csv", format!("{HEADER}copy.csv,3,rejected,\ncopy.csv,4,ok,\n")).await?;
-    acme.run("waybill row release --job b/resend-1 --refused --reason again")
-        .refuses(4, "NothingToRelease")
-        .says(4, &["also accepted"]);
+    release_refused(&acme, "b/resend-1").refuses(409, "NothingToRelease").is(409, &["also accepted"]);
 
     // An answer about another delivery does not supersede an unreadable answer that had the same file name.
     acme.server.put("/out/status.csv", format!("{HEADER}copy.csv,3,lost,\n"))?;
@@ -77,9 +74,7 @@ async fn a_repeated_refusal_does_not_hit_the_retried_row_and_a_restore_blocks_a_
         "waybill database accept --all --lost an-hour; waybill partner resume acme --rows-complete --reason compared",
     );
     acme.explain("a").says(0, &["lost data"]).omits(&["job retry"]);
-    acme.run("waybill row release --job a --refused --reason again")
-        .refuses(4, "NothingToRelease")
-        .says(4, &["lost data"]);
+    acme.run("waybill job retry a --reason again").refuses(4, "AlreadyDelivered").says(4, &["lost data"]);
     let _host = acme.host().await?;
     acme.until("waybill answer list --needs-person", "out/2.csv").await.map(drop)
 }
@@ -89,7 +84,7 @@ async fn a_late_answer_that_quotes_a_reused_name_needs_a_person() -> anyhow::Res
     let acme = payments(&[KEEPS, REUSED], "all", "").await?;
     read_answers(&acme, CSV, BY_FILE)?;
     acme.edit(MANIFEST, "period_seconds = 600", "period_seconds = 5");
-    let _host = acme.host().await?;
+    let acme = ApiHost::of(acme, "").await?;
     acme.delivered("monday").await?;
     acme.server.collect("/feed.csv");
     acme.tells("monday", "did not answer").await?;
@@ -102,9 +97,7 @@ async fn a_late_answer_that_quotes_a_reused_name_needs_a_person() -> anyhow::Res
     // With `send = "all"`, the next file has all rows anyway, so a refused row cannot be marked to be sent again.
     acme.ok(&format!("waybill answer tie {late} --job monday --reason asked"));
     acme.explain("monday").says(0, &["1 of 2 accepted"]).omits(&["job retry"]);
-    acme.run("waybill row release --job monday --refused --reason edited")
-        .refuses(4, "NothingToRelease")
-        .says(4, &["send = \"all\""]);
+    release_refused(&acme, "monday").refuses(409, "NothingToRelease").is(409, &["send = \"all\""]);
     Ok(())
 }
 

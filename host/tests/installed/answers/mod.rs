@@ -25,7 +25,9 @@ mod shared_account;
 mod shared_folders;
 mod told;
 
+use waybill_tests::ApiHost;
 use waybill_tests::SftpPartner;
+use waybill_tests::api_host::Reply;
 
 const MANIFEST: &str = "partners/acme/partner.toml";
 
@@ -59,4 +61,10 @@ async fn revise(acme: &SftpPartner, old: &str, new: &str) -> anyhow::Result<()> 
         before.trim()
     );
     acme.until(&format!("psql $DB -Atc \"{state}\""), "unread|0").await.map(drop)
+}
+
+/// Marks a job's refused rows to be sent again, through the route on which `job retry` is built.
+fn release_refused(acme: &ApiHost, job: &str) -> Reply {
+    let request = serde_json::json!({ "job": job, "refused": true, "reason": "again" });
+    acme.admin.post("/v1/destinations/acme/row-releases", &request)
 }

@@ -108,7 +108,7 @@ async fn a_return_that_awaits_a_decision_is_shown_on_its_job_and_its_row() -> an
     answer(&acme, "status-1.xml", status(&[])).await?;
     let id = answer(&acme, "return-1.xml", notification(&["CRDT ICDT RRTN 17.50 R-1002"])).await?;
 
-    for command in ["row find R-1002", "job explain first", "job answers first", "job show first"] {
+    for command in ["row find R-1002", "job explain first", "job answers first"] {
         acme.run(&format!("waybill {command}")).says(0, &[POSSIBLE, &id]);
         acme.run(&format!("{} waybill {command}", reader.environment())).says(0, &[POSSIBLE]).omits(&["17.50 USD"]);
     }

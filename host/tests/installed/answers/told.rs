@@ -5,7 +5,7 @@ use waybill_tests::ApiHost;
 use waybill_tests::api_host::new_key;
 use waybill_tests::sftp_partner::{DECIDED, KEEPS};
 
-use super::{BY_FILE, answer, read_answers};
+use super::{BY_FILE, answer, read_answers, release_refused};
 use crate::kept_files::set_faults::with_members;
 use crate::rows::{add, payments};
 
@@ -27,7 +27,7 @@ async fn ans_01_a_partly_accepted_file_is_not_retried_as_a_whole_and_its_reasons
     acme.run("waybill job receipt pay").says(0, &["received by the partner", "to complete"]).omits(&["accepted"]);
 
     answer(&acme, "2.csv", format!("{HEADER}pay,1,ok,\npay,2,rejected,<b>closed\npay,3,rejected,blocked\n")).await?;
-    for command in ["job show pay", "job receipt pay", "job list", "job answers pay"] {
+    for command in ["job explain pay", "job receipt pay", "job list", "job answers pay"] {
         as_reader(command).says(0, &["1 of 3 accepted"]).omits(&["closed", "accepted it"]);
     }
     acme.explain("pay").says(0, &["We count 1 of 3 accepted", "job retry"]).omits(&["job resend", "job create"]);
@@ -36,11 +36,11 @@ async fn ans_01_a_partly_accepted_file_is_not_retried_as_a_whole_and_its_reasons
     reader.get("/v1/events?cursor=start").is(200, &["job.answered", r#""summary":"1 of 3 accepted""#]);
     for repetition in [
         format!("job settle pay --outcome not-delivered --anyway {DECIDED}"),
-        "job replace pay --reason again".to_owned(),
         "row resend --job pay --reason again".to_owned(),
     ] {
         acme.run(&format!("waybill {repetition}")).refuses(4, "PartlyAccepted").says(4, &["job retry"]);
     }
+    admin.post("/v1/jobs/pay/replacements", &json!({ "reason": "again" })).refuses(409, "PartlyAccepted");
 
     as_reader("row find 2").says(0, &["refused it (rejected)"]).omits(&["closed"]);
     reader.get("/jobs/pay/refused-rows").is(403, &[]);
@@ -52,13 +52,11 @@ async fn ans_01_a_partly_accepted_file_is_not_retried_as_a_whole_and_its_reasons
     admin.get("/jobs/pay/refused-rows").is(200, &["&lt;b&gt;closed"]);
     acme.run("waybill audit").says(0, &["job.refused_rows", "row.find"]).omits(&["closed"]);
 
-    acme.run("waybill row release --job pay --refused --dry-run").says(0, &["DryRun", "2 rows"]);
+    acme.run("waybill job retry pay --dry-run").says(0, &["DryRun", "2 rows"]);
     admin.get("/jobs/pay").is(200, &["Retry the refused rows"]);
     let form = format!("known={}&reason=fixed", json!({ "destination": "acme", "job": "pay", "refused": true }));
     admin.send("POST", "/actions/row.release", &form, &[&new_key()]).is(200, &["Marked 2 rows"]);
-    acme.run("waybill row release --job pay --refused --reason twice")
-        .refuses(4, "NothingToRelease")
-        .says(4, &["already"]);
+    release_refused(&acme, "pay").refuses(409, "NothingToRelease").is(409, &["already"]);
     acme.run("waybill job explain pay").says(0, &["(2 retried)", "waybill partner run acme"]);
     assert_eq!(crate::rows::state(&acme, "pay"), "rows_to_follow");
     acme.run("waybill job resend pay --name copy.csv --reason asked").says(4, &["PartlyAccepted", "--anyway"]);

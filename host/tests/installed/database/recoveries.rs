@@ -179,7 +179,7 @@ async fn recovery_reports_a_refusal_whose_file_is_gone_and_repeats_no_request_ro
     assert!(acme.server.collect("/out/one"));
 
     let _host = restore(&acme).await?;
-    recover(&acme).says(0, &["Restored 3 "]).omits(&["row release", "row resend", "are disabled"]);
+    recover(&acme).says(0, &["Restored 3 "]).omits(&["row resend", "are disabled"]);
     acme.ok(request);
     assert_eq!((acme.count("export_jobs"), acme.count("export_jobs WHERE status = 'Canceled'")), (4, 1));
     acme.run("waybill status").says(4, &["out/one"]);

@@ -216,7 +216,7 @@ async fn in_recovery_mode_a_failed_delivery_keeps_its_position_in_the_order_and_
     acme.ok("waybill database restored --reason snapshot");
     assert_eq!(delivery_state(&acme, &job), "unknown", "the restore may have erased a retry");
     acme.run(&format!("waybill job watch {job}")).says(0, &["retry may be missing"]);
-    let release = format!("waybill job release {job} --reason dropped");
+    let release = format!("waybill job give-up {job} --reason dropped");
     acme.run(&release).says(4, &["HistoryUnknown"]);
     acme.run(&format!("waybill partner serial acme --last 1 --renumber {job} --reason asked"))
         .refuses(4, "NumberInUse")

@@ -20,7 +20,8 @@ async fn the_database_of_0_2_0_is_migrated_with_every_row_and_every_job_is_expla
     let installation = migrated(&database, "0.2.0", "applied 0040").await?;
     let states = explain_every_job(&installation, 19);
     assert!(states.contains("Completed") && states.contains("Queued"), "{states:?}");
-    assert_eq!(installation.ok("waybill schedule list --json").json().as_array().unwrap().len(), 1);
+    let shown = installation.ok("waybill partner show $(psql $DB -Atc 'SELECT destination_id FROM schedules') --json");
+    assert_eq!(shown.json()["destination"]["schedules"].as_array().unwrap().len(), 1);
     installation
         .ok("waybill audit; waybill token list; waybill outbox list; waybill partner list --tenant $(psql $DB -Atc 'SELECT DISTINCT tenant_id FROM destinations'); waybill database show");
     installation.ok("waybill database accept --all --lost nothing --dry-run");
@@ -40,7 +41,7 @@ async fn the_database_of_0_3_0_is_migrated_with_every_row_and_every_job_is_expla
     }
     assert!(states.contains("Completed") && states.contains("Queued"), "{states:?}");
     installation.run("waybill row find E7").says(0, &["refused it", "for resending"]);
-    installation.ok("waybill answer list; waybill schedule list; waybill audit; waybill database show");
+    installation.ok("waybill answer list; waybill partner show pay; waybill audit; waybill database show");
     Ok(())
 }
 
@@ -59,7 +60,7 @@ async fn the_database_of_0_4_0_is_migrated_with_every_row_and_every_job_is_expla
     installation
         .run("waybill partner list --tenant $(psql $DB -Atc 'SELECT DISTINCT tenant_id FROM destinations') --retired")
         .says(0, &["retired"]);
-    installation.ok("waybill answer list; waybill schedule list; waybill audit; waybill database show");
+    installation.ok("waybill answer list; waybill partner show pay; waybill audit; waybill database show");
     Ok(())
 }
 
@@ -78,7 +79,7 @@ async fn the_database_of_0_5_0_is_migrated_with_every_row_and_every_job_is_expla
     installation
         .run("waybill partner list --tenant $(psql $DB -Atc 'SELECT DISTINCT tenant_id FROM destinations') --retired")
         .says(0, &["retired"]);
-    installation.ok("waybill answer list; waybill schedule list; waybill audit; waybill database show");
+    installation.ok("waybill answer list; waybill partner show pay; waybill audit; waybill database show");
     Ok(())
 }
 
@@ -94,7 +95,7 @@ async fn the_database_of_0_6_0_is_migrated_with_every_row_and_every_job_is_expla
     }
     installation.run("waybill row find E7").says(0, &["refused it", "for resending"]);
     installation.run("waybill status").says(4, &["dues", "halves"]);
-    installation.ok("waybill answer list; waybill schedule list; waybill audit; waybill database show");
+    installation.ok("waybill answer list; waybill partner show pay; waybill audit; waybill database show");
     Ok(())
 }
 
@@ -112,7 +113,7 @@ async fn the_database_of_0_7_0_is_migrated_with_every_row_and_every_job_is_expla
     assert_eq!(installation.ok(unconfirmed).stdout, "t|0\n");
     installation.run("waybill row find E7").says(0, &["refused it", "for resending"]);
     installation.run("waybill status").says(4, &["dues", "halves"]);
-    installation.ok("waybill answer list; waybill schedule list; waybill audit; waybill database show");
+    installation.ok("waybill answer list; waybill partner show pay; waybill audit; waybill database show");
     Ok(())
 }
 

@@ -17,14 +17,13 @@ async fn cli_01_commands_print_the_same_over_the_api() -> anyhow::Result<()> {
     api_host.run("waybill partner disable acme --reason r; waybill partner list --tenant main").says(0, &["disabled"]);
     api_host.ok("waybill partner resume acme --reason r");
     let (done, failed, queued) = (api_host.delivered("a").await?, api_host.unsent("b").await?, api_host.admin.queued());
-    // The superseded commands are here too, because they must keep working over the API.
     let same = format!(
-        "job list --wide|job list --status failed --limit 1|job show {done}|job explain {failed}|job history {done}|job watch {done}|job show {0}
+        "job list --wide|job list --status failed --limit 1|job explain {done} --full|job explain {failed}|job watch {done}|job explain {0}
          |job create --destination acme --key a|job create --destination none|job create --destination acme --idempotency-key ü --not-before 2999-01-01Z
-         |job cancel {done} --request-id {0}|job edit {queued} --version 9 --no-not-before|job look {queued}|job replace {done} --reason r
-         |job reconcile {done} --outcome completed {DECIDED}|job correct {done} --from Completed --to failed {DECIDED} --dry-run
-         |job replace-unsent --destination acme --reason r --dry-run|destination list|destination resume acme|destination sample acme
-         |destination standing-order acme|partner list|partner show acme|partner check 'a/b c'|partner enable acme --reason r|tenant list
+         |job cancel {done} --request-id {0}|job edit {queued} --version 9 --no-not-before|job look {queued}
+         |job settle {done} --outcome delivered {DECIDED}|job settle {done} --outcome not-delivered {DECIDED} --dry-run
+         |job retry --destination acme --reason r --dry-run|partner list --tenant main|partner preview acme --rows 5
+         |partner list|partner show acme|partner check 'a/b c'|partner resume acme --reason r|tenant list
          |job explain {done} --history|job retry {done} --reason r|job give-up {failed} --dry-run|partner resume acme --dry-run
         |database show|database accept --all --lost none --dry-run|outbox list|audit|job list --tenant nobody|doctor",
         Uuid::new_v4()

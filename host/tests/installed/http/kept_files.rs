@@ -20,7 +20,8 @@ async fn reading_a_kept_file_needs_the_role_and_is_audited_until_the_file_is_rem
 
     let listed = operator.get("/v1/jobs/a/files").is(200, &["\"rows\":2", "\"name\":\"a.csv\""]);
     let sha256 = listed.at("/files/0/sha256");
-    api_host.run("waybill job files a").says(0, &["2 rows", &sha256, "Completed", "kept until"]);
+    let kept = || api_host.ok("waybill job explain a --full --json").json()["details"]["kept_files"][0].clone();
+    assert_eq!(kept(), listed.json["files"][0]);
     assert_eq!(operator.get("/v1/jobs/a").at("/kept_files/0/name"), "a.csv");
     operator.get("/v1/jobs/a/download").is(403, &["downloader"]);
     api_host
@@ -67,7 +68,7 @@ async fn reading_a_kept_file_needs_the_role_and_is_audited_until_the_file_is_rem
     api_host.run("waybill job remove-file owed --reason early").says(4, &["StillNeeded"]);
     api_host.until("waybill job remove-file a --reason 'erasure request'", "Removed:").await?;
     as_dora("download a/resend-1 --output none").refuses(4, "Removed");
-    api_host.run("waybill job files a").says(0, &[&sha256, "removed at 20"]);
+    assert!(kept()["sha256"] == sha256 && kept()["removed_at"].is_string(), "{}", kept());
     assert_eq!(api_host.ok("echo none* .waybill-*").stdout, "none* .waybill-*\n");
     Ok(())
 }

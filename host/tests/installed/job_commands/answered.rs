@@ -75,8 +75,7 @@ async fn cor_01_a_refusal_of_a_completed_job_is_shown_first_and_the_advised_step
     for (name, value) in answer.as_object().unwrap() {
         assert_eq!(&json["answer"][name], value, "{json}");
     }
-    db.waybill(&["show", &id])?.says(0, &["refused it (answer answers/4711.ack", "contradicts"]);
-    assert_eq!(db.waybill(&["show", &id, "--json"])?.only_json()?["answer"]["says"], "refused");
+    assert_eq!(db.waybill(&["explain", &id, "--full", "--json"])?.only_json()?["details"]["answer"]["says"], "refused");
     db.waybill(&["list", "--wide"])?.says(0, &["refused it", &format!("key-{id}")]);
 
     db.waybill(&[&["settle", &id, "--outcome", "not-delivered"], &WORDS[..]].concat())?
@@ -166,7 +165,7 @@ async fn rec_04_an_agreed_acknowledgment_is_shown_as_awaited_until_its_period_en
     let of = db.ended(DeliveryOutcome::Completed).await?;
     let told = db.explain(of.job)?.says(0, &["has until", "your answer by", "that answer until"]);
     told.omits(&["did not answer"]);
-    let shown = db.waybill(&["show", &of.job.to_string(), "--json"])?.only_json()?;
+    let shown = &db.waybill(&["explain", &of.job.to_string(), "--full", "--json"])?.only_json()?["details"];
     assert!(shown["awaited"].as_str().is_some_and(|said| said.contains("has until")), "{shown}");
 
     agree(&db, &CONTRACT.replace("3600", "0")).await?;
@@ -196,7 +195,7 @@ async fn cli_01_a_destination_that_needs_attention_shows_the_command_that_resume
     db.program("partner", &["list", "--tenant", &db.tenant.to_string()])?.says(0, &["needs attention", &command]);
     let listed: Value = db.program("partner", &["list", "--tenant", &db.tenant.to_string(), "--json"])?.only_json()?;
     assert_eq!(listed[0]["next"], format!("{command} --tenant {} --as YOU", db.tenant));
-    db.program("destination", &["resume", &destination.to_string()])?.says(0, &["Resumed"]);
+    db.program("partner", &["resume", &destination.to_string()])?.says(0, &["Resumed"]);
     let told = db.explain(job)?.says(0, &["free host"]);
     told.omits(&["partner resume"]);
     Ok(())

@@ -87,12 +87,7 @@ async fn del_05_a_destination_is_not_enabled_if_its_server_does_not_report_what_
         Ok(found)
     };
     assert_eq!(found().await?, ["acknowledgment", "time_proves_overwrite"]);
-    // The destination must stay enabled here, and only the superseded command checks one that is not disabled.
-    waybill(&host, &["partner", "enable", "acme", "--reason", "confirmed"])
-        .await?
-        .refuses(4, "Refused")
-        .says(4, &["CONTRADICTS  acknowledgment", "answers/{key}.txt", "CONTRADICTS  time_proves_overwrite"]);
-    // An attempt does not send either, and marks the destination as needing attention.
+    // An attempt sends nothing, and marks the destination as needing attention.
     let (worker, dispatcher) = (host.worker().await?, host.dispatcher().await?);
     host.create().await?;
     let why = host.until_attention().await?;

@@ -1,4 +1,4 @@
-//! `waybill job settle --anyway`, and the superseded `waybill job correct`.
+//! `waybill job settle --anyway`.
 
 use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::status::FailureReason;
@@ -14,25 +14,20 @@ async fn cor_01_an_outcome_can_be_corrected_once_and_a_second_correction_is_refu
     let db = SeededDatabase::new().await?;
     let of = db.ended(DeliveryOutcome::Completed).await?;
     let id = of.job.to_string();
-    let run = |from: &str, to: &str, more: &[&str]| {
-        db.waybill(&[&["correct", &id, "--from", from, "--to", to], &WORDS[..], more].concat())
-    };
-    run("failed", "failed", &[])?.says(4, &["NothingToCorrect"]);
-    run("failed", "completed", &[])?.says(4, &["NotAsRecorded", "is Completed"]);
-    run("failed", "completed", &["--failure", "NotDelivered"])?.says(4, &["CodeWithoutFailure"]);
-    run("completed", "failed", &["--dry-run"])?
+    let run =
+        |outcome: &str, more: &[&str]| db.waybill(&[&["settle", &id, "--outcome", outcome], &WORDS[..], more].concat());
+    run("delivered", &["--anyway"])?.refuses(4, "AlreadySettled");
+    run("not-delivered", &[])?.says(4, &["AlreadySettled", "--anyway"]);
+    run("not-delivered", &["--anyway", "--dry-run"])?
         .says(0, &["(Completed)", "The test says so.", "No file is sent", "DryRun"]);
     assert_eq!(db.state(of.job).await?, "Completed");
 
     let attempt = of.attempt.to_string();
-    let corrected = run("completed", "failed", &["--attempt", &attempt, "--json"])?;
+    let corrected = run("not-delivered", &["--anyway", "--attempt", &attempt, "--json"])?;
     corrected.says(0, &[]);
     assert_eq!(corrected.only_json()?["outcome"], "Corrected");
     assert_eq!(db.state(of.job).await?, "Failed/NotDelivered");
-    for (from, to) in [("failed", "completed"), ("completed", "failed")] {
-        let second = run(from, to, &[])?;
-        second.refuses(4, "AlreadyCorrected").says(4, &["by rosa"]);
-    }
+    run("delivered", &["--anyway"])?.refuses(4, "AlreadyCorrected").says(4, &["by rosa"]);
     let told = db.waybill(&["explain", &id, "--full"])?;
     told.says(0, &["rosa corrected", "from Completed to Failed", "case 4711", "was not delivered.\""]);
     assert!(!told.said.contains("waybill job settle"), "a step that the store refuses: {}", told.said);

@@ -17,8 +17,7 @@ async fn a_key_names_its_latest_job_and_never_changes_one_that_was_not_meant() -
     // By its id the original could be replaced again now. The repeated request and the repeated command create nothing.
     replace("Idempotency-Key: first").is(201, &[&second]);
     replace("Idempotency-Key: second").is(409, &["SeveralJobs"]);
-    // `job retry` applies to the whole delivery, so only the superseded `job replace` refuses this key.
-    for change in ["replace PO-1", "cancel PO-1", "cancel PO-1 PO-1"] {
+    for change in ["cancel PO-1", "cancel PO-1 PO-1"] {
         api_host.run(&format!("waybill job {change} --reason r")).says(4, &["SeveralJobs", &original, &second]);
     }
     api_host.run("waybill job explain PO-1 --full").says(0, &[&format!("Job {second}:"), "acme"]);

@@ -5,10 +5,6 @@ use std::process::Stdio;
 
 use waybill_tests::CommandOutput;
 
-const SUPERSEDED: &str = "job show, job history, job files, job cancel-many, job dismiss, job release, job replace, \
-                          job replace-unsent, job reconcile, job correct, row release, row balance, row confirm, \
-                          partner enable, doctor acknowledge, destination, schedule";
-
 /// The indented and blank lines that follow a heading of a help text.
 fn section<'a>(help: &'a str, heading: &str) -> Vec<&'a str> {
     let below = help.lines().skip_while(|line| *line != heading).skip(1);
@@ -17,8 +13,7 @@ fn section<'a>(help: &'a str, heading: &str) -> Vec<&'a str> {
 
 #[test]
 fn the_help_of_every_command_is_current() -> anyhow::Result<()> {
-    let mut pending: Vec<_> = SUPERSEDED.rsplit(", ").map(|command| format!("waybill {command}")).collect();
-    pending.push("waybill".to_owned());
+    let mut pending = vec!["waybill".to_owned()];
     let (mut pages, mut seen) = (Vec::new(), HashSet::new());
     while let Some(command) = pending.pop() {
         // Without an environment and a terminal, the help has the same values and width everywhere.
@@ -142,22 +137,6 @@ fn cli_01_wrong_arguments_end_with_code_2_and_say_what_is_right() -> anyhow::Res
         let said = String::from_utf8(output.stderr)?;
         assert_eq!(output.status.code(), Some(2), "{arguments:?}: {said}");
         assert!(said.contains(says), "{arguments:?}: {said}");
-    }
-    Ok(())
-}
-
-/// The table is all that the documentation says of these commands, so it must be right.
-#[test]
-fn each_superseded_command_still_works_but_is_hidden_from_the_help() -> anyhow::Result<()> {
-    let help = |words: &[&str]| waybill_tests::program::command().args(words).arg("--help").output();
-    let changelog = std::fs::read_to_string(waybill_tests::repository().join("CHANGELOG.md"))?;
-    let table = changelog.split("\n#").find(|section| section.starts_with("## Superseded commands")).unwrap();
-    for command in SUPERSEDED.split(", ") {
-        let words: Vec<_> = command.split(' ').collect();
-        let (last, above) = words.split_last().unwrap();
-        assert!(help(&words)?.status.success(), "{command}");
-        assert!(!String::from_utf8(help(above)?.stdout)?.contains(&format!("\n  {last} ")), "{command} is listed");
-        assert!(table.contains(&format!("`{command}")), "the table lacks {command}");
     }
     Ok(())
 }

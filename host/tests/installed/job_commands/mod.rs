@@ -17,7 +17,6 @@ mod operators;
 mod partners;
 mod reconciliations;
 mod replacements;
-mod superseded;
 mod tenants;
 mod verbs;
 mod waits;

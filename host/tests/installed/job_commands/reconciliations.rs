@@ -1,4 +1,4 @@
-//! `waybill job settle`, and the superseded `waybill job reconcile`.
+//! `waybill job settle`.
 
 use uuid::Uuid;
 use waybill_rules::job::status::Role;
@@ -11,19 +11,19 @@ async fn rec_01_a_person_sees_the_evidence_and_can_settle_an_outcome_only_once()
     let db = SeededDatabase::new().await?;
     let of = db.unknown(true).await?;
     let (id, attempt) = (of.job.to_string(), of.attempt.to_string());
-    let run = |arguments: &[&str]| db.waybill(&[&["reconcile", &id], &WORDS[..], arguments].concat());
+    let run = |arguments: &[&str]| db.waybill(&[&["settle", &id], &WORDS[..], arguments].concat());
 
-    let shown = run(&["--outcome", "completed", "--dry-run"])?;
+    let shown = run(&["--outcome", "delivered", "--dry-run"])?;
     shown.says(0, &[&attempt, "(OutcomeUnknown)", "in your name", "DryRun"]);
     assert_eq!(db.state(of.job).await?, "OutcomeUnknown");
 
-    let other = run(&["--outcome", "completed", "--attempt", &Uuid::new_v4().to_string()])?;
+    let other = run(&["--outcome", "delivered", "--attempt", &Uuid::new_v4().to_string()])?;
     other.says(4, &["AnotherAttempt", &attempt]);
-    run(&["--outcome", "completed"])?.says(0, &["Nothing was seen.", "Reconciled"]);
+    run(&["--outcome", "delivered"])?.says(0, &["Nothing was seen.", "Reconciled"]);
     assert_eq!(db.state(of.job).await?, "Completed");
 
     let second = run(&["--outcome", "not-delivered"])?;
-    second.says(4, &["AlreadyReconciled", "by rosa", "waybill job explain"]);
+    second.says(4, &["AlreadySettled", "--anyway"]);
     assert_eq!(db.state(of.job).await?, "Completed");
     db.waybill(&["explain", &id, "--full"])?.says(0, &["rosa settled", "their log names it", "case 4711"]);
     Ok(())

@@ -1,4 +1,4 @@
-//! `waybill job retry` and `job resend --anyway`, and the superseded `waybill job replace`.
+//! `waybill job retry` and `job resend --anyway`.
 
 use uuid::Uuid;
 use waybill_rules::job::status::FailureReason;
@@ -40,10 +40,10 @@ async fn rpl_01_a_replacement_of_a_replacement_is_resolved_to_its_original() -> 
     let words = ["--cannot-upload", "its host was scrapped"];
     let first = db.retried(original, &words)?;
 
-    let taken = db.waybill(&["replace", &first.to_string(), "--reason", "again", words[0], words[1]])?;
+    let taken = db.waybill(&["retry", &first.to_string(), "--reason", "again", words[0], words[1]])?;
     taken.says(4, &[&format!("retried: {original}"), "SlotTaken", "Queued", &format!("waybill job explain {first}")]);
     db.waybill(&["cancel", &first.to_string()])?.says(0, &["CanceledWhileQueued"]);
-    let again = db.waybill(&["replace", &first.to_string(), "--reason", "again", words[0], words[1], "--json"])?;
+    let again = db.waybill(&["retry", &first.to_string(), "--reason", "again", words[0], words[1], "--json"])?;
     again.says(0, &[]);
     let (made, first) = (again.only_json()?, first.to_string());
     assert_eq!(
@@ -62,14 +62,14 @@ async fn rpl_01_a_replacement_of_a_replacement_is_resolved_to_its_original() -> 
 async fn rpl_01_a_job_that_cannot_be_replaced_is_refused_with_a_clear_reason() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let completed = db.ended(DeliveryOutcome::Completed).await?.job.to_string();
-    let refused = db.waybill(&["replace", &completed, "--reason", "once more", "--cannot-upload", "no"])?;
-    refused.says(4, &["NotReplaceable", "is Completed", "waybill job explain"]);
+    let refused = db.waybill(&["retry", &completed, "--reason", "once more", "--cannot-upload", "no"])?;
+    refused.says(4, &["AlreadyDelivered", "recorded as delivered"]);
     let occupied = db.ended(DeliveryOutcome::Failed(FailureReason::FinalNameOccupied)).await?.job.to_string();
-    let refused = db.waybill(&["replace", &occupied, "--reason", "once more", "--cannot-upload", "no"])?;
+    let refused = db.waybill(&["retry", &occupied, "--reason", "once more", "--cannot-upload", "no"])?;
     refused.says(4, &["Failed (FinalNameOccupied)"]);
     let failed = db.ended(NOT_DELIVERED).await?.job.to_string();
-    db.waybill(&["replace", &failed, "--reason", "  "])?.says(4, &["ReasonMissing", "--reason"]);
-    let elsewhere = db.waybill(&["replace", &failed, "--reason", "why", "--tenant", &Uuid::new_v4().to_string()])?;
+    db.waybill(&["retry", &failed, "--reason", "  "])?.says(2, &["--reason"]);
+    let elsewhere = db.waybill(&["retry", &failed, "--reason", "why", "--tenant", &Uuid::new_v4().to_string()])?;
     elsewhere.says(3, &["NotFound"]);
     Ok(())
 }
@@ -88,13 +88,13 @@ async fn rpl_07_an_overwrite_agreement_is_refused_for_a_server_that_cannot_overw
         worker.stop().await?;
         let id = job.id.to_string();
         let words = ["--reason", "they lost it", "--cannot-upload", "its host was scrapped"];
-        let agreed = [&["job", "replace", &id, "--overwrite-agreement", "mail of 3 March"], &words[..]].concat();
+        let agreed = [&["job", "retry", &id, "--overwrite-agreement", "mail of 3 March"], &words[..]].concat();
         let answered = waybill(&host, &agreed).await?;
         if offered {
             answered.says(0, &["Created: ", "mail of 3 March"]);
         } else {
             answered.says(4, &["CannotOverwrite", "waybill partner check"]);
-            waybill(&host, &[&["job", "replace", &id], &words[..]].concat()).await?.says(0, &["Created: "]);
+            waybill(&host, &[&["job", "retry", &id], &words[..]].concat()).await?.says(0, &["Created: "]);
         }
     }
     Ok(())

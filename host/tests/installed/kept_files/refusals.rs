@@ -3,7 +3,7 @@
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{ApiHost, SftpPartner, wait};
 
-use super::resends::{add_row, show, with_table};
+use super::resends::{add_row, with_table};
 use super::set_faults::{delivery_state, with_members};
 use crate::database::recoveries::{recover, restore};
 use crate::owed::messages::mail_server;
@@ -66,7 +66,7 @@ async fn apr_01_a_refusal_needs_attention_until_its_file_is_rebuilt_under_the_sa
     acme.ok("waybill job retry june --reason corrected");
     acme.tells("june", "content has changed").await?;
     approve(&acme, &anna.environment(), "june").await?;
-    assert_eq!((acme.publishes("june"), show(&acme, "june")["serial"].as_i64()), (1, Some(2)));
+    assert_eq!((acme.publishes("june"), acme.details("june")["serial"].as_i64()), (1, Some(2)));
     assert_eq!(delivery_state(&acme, &refused), "delivered");
     acme.explain(&refused).omits(&["job create", "job retry"]);
     acme.run(&format!("waybill job retry {refused} --reason again")).says(4, &["AlreadyDelivered"]);

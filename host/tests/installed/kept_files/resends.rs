@@ -1,6 +1,5 @@
 //! Resends, replacements and approvals send the bytes that were built first, even if the source has changed since.
 
-use serde_json::Value;
 use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::{ANSWERS, DECIDED, KEEPS, REUSED};
 
@@ -19,11 +18,6 @@ pub(super) async fn with_table(contract: &[&str], rules: &str) -> anyhow::Result
 
 pub(super) fn add_row(acme: &SftpPartner) {
     acme.ok("psql $DB -c 'INSERT INTO source.rows SELECT max(n) + 1 FROM source.rows'");
-}
-
-/// Only the superseded `job show` has the serial number of any job, its resends and `differs_from_earlier` as values.
-pub(super) fn show(acme: &SftpPartner, job: &str) -> Value {
-    acme.ok(&format!("waybill job show {job} --json")).json()
 }
 
 /// How many jobs a search finds.
@@ -66,11 +60,11 @@ async fn a_resend_has_the_same_bytes_and_number_and_overwrites_nothing() -> anyh
 
     assert_eq!(["/a.csv", "/copy.csv"].map(|name| acme.server.read(name).unwrap()), [ONE_ROW; 2]);
     assert_eq!([acme.publishes("a"), acme.publishes("copy")], [2, 1]);
-    let (first_shown, again_shown) = (show(&acme, "a"), show(&acme, &again));
+    let (first_shown, again_shown) = (acme.details("a"), acme.details(&again));
     assert_eq!((&first_shown["status"], &first_shown["resent_by"][1]), (&"Completed".into(), &again.as_str().into()));
     assert_eq!((&again_shown["resends"], &again_shown["serial"]), (&first.into(), &7.into()));
     acme.run(&format!("waybill job explain {again}")).says(0, &["resend of", "“a”", "they lost it"]);
-    assert_eq!(show(&acme, &acme.delivered("b").await?)["serial"], 8);
+    assert_eq!(acme.details(&acme.delivered("b").await?)["serial"], 8);
 
     let failed = acme.unsent("c").await?;
     acme.run(&format!("waybill job resend {failed} --reason lost")).says(4, &["NotDelivered"]);
@@ -137,7 +131,7 @@ async fn a_replacement_sends_the_kept_file_unless_it_is_rebuilt_and_then_reports
     let same = acme.retry(&kept, "");
     acme.becomes(&same, "Completed").await?;
     assert_eq!(acme.server.read("/kept.csv").unwrap(), ONE_ROW);
-    assert_eq!(show(&acme, &same)["differs_from_earlier"], false);
+    assert_eq!(acme.details(&same)["differs_from_earlier"], false);
 
     acme.server.collect("/anew.csv");
     acme.ok(&format!("waybill job settle {anew} --outcome not-delivered --anyway {DECIDED}"));
@@ -145,7 +139,7 @@ async fn a_replacement_sends_the_kept_file_unless_it_is_rebuilt_and_then_reports
         .says(0, &["from current data"]);
     acme.until("waybill job explain anew", "2 rows instead of 1").await?;
     acme.until("waybill job explain anew --json", "\"state\": \"Completed\"").await?;
-    assert_eq!(show(&acme, "anew")["differs_from_earlier"], true);
+    assert_eq!(acme.details("anew")["differs_from_earlier"], true);
 
     let inspected = acme.ok("waybill plugin inspect partners/acme --json").json();
     let builder = format!("builder:{}", inspected["bundle"]["components"][0]["sha256"].as_str().unwrap());

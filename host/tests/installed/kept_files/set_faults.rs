@@ -5,7 +5,7 @@ use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::{DECIDED, KEEPS, REUSED};
 use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 
-use super::resends::{ONE_ROW, add_row, found, resend, show, with_table};
+use super::resends::{ONE_ROW, add_row, found, resend, with_table};
 use super::statements::zone_at_noon;
 
 const FILES: [&str; 4] = ["customers", "orders", "items", "manifest"];
@@ -72,7 +72,7 @@ async fn set_01_one_command_completes_a_set_whose_worker_was_killed_while_the_so
     assert_eq!(acme.server.read("/a-items.csv").unwrap(), ONE_ROW);
     let manifest = String::from_utf8(acme.server.read("/a-manifest.csv").unwrap())?;
     assert_eq!(manifest.lines().collect::<Vec<_>>(), ["a-customers.csv,1", "a-orders.csv,1", "a-items.csv,1"]);
-    assert_eq!([&set, &next].map(|job| show(&acme, job)["serial"].as_i64()), [Some(1), Some(2)]);
+    assert_eq!([&set, &next].map(|job| acme.details(job)["serial"].as_i64()), [Some(1), Some(2)]);
     acme.until(&format!("waybill status --time-zone {}", zone_at_noon(&acme)), "All 2 files are delivered").await?;
 
     for file in FILES {
@@ -110,7 +110,7 @@ async fn set_02_a_cancellation_stops_a_whole_set_or_none_of_it() -> anyhow::Resu
     acme.run("waybill job cancel late").says(4, &["TooLate", "The others follow"]);
     upload.open();
     acme.becomes(&late, "Completed").await?;
-    assert_eq!(show(&acme, &late)["serial"], 1);
+    assert_eq!(acme.details(&late)["serial"], 1);
 
     at_upload_of(&acme, "half-orders.csv", Fault::Cut);
     let (half, next) = (acme.create("half"), acme.create("next"));
@@ -122,7 +122,7 @@ async fn set_02_a_cancellation_stops_a_whole_set_or_none_of_it() -> anyhow::Resu
     let said =
         acme.run("waybill job explain half; waybill status").says(4, &["1 of 4 files", "only part of the set"]).said;
     assert!(!said.contains("half was canceled"), "{said}");
-    acme.run("waybill job replace half --reason again")
+    acme.run("waybill job retry half --reason again")
         .refuses(4, "NotReplaceable")
         .says(4, &["set of files has ended", "a second time"]);
     acme.run("waybill job give-up half --reason 'they removed it'").says(0, &["is not used again"]);

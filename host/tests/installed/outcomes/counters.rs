@@ -27,8 +27,9 @@ fn created_at(acme: &SftpPartner, key: &str, time: &str) -> String {
     let job = acme.create(key);
     let moved = format!("UPDATE export_jobs SET created_at = '{time}' WHERE id = '{job}'");
     acme.ok(&format!("psql $DB -v ON_ERROR_STOP=1 -c 'SET session_replication_role = replica' -c \"{moved}\""));
-    // Unlike `partner resume`, this succeeds while the counter still awaits confirmation after a restore.
-    acme.ok("waybill destination enable acme --reason clock");
+    // The command ends with 4 while the counter still awaits confirmation after a restore.
+    acme.run("waybill partner resume acme --reason clock");
+    acme.ok("waybill partner list --tenant main").omits(&["disabled"]);
     job
 }
 

@@ -123,7 +123,6 @@ async fn an_acknowledgment_that_is_too_large_or_not_understood_is_reported_as_su
         let job = acme.delivered(key).await?;
         acme.server.put(&format!("/{key}.csv.ack"), answer)?;
         acme.tells(&job, told).await?;
-        acme.run(&format!("waybill job show {job}")).says(0, &[told.trim_start_matches("The partner ")]);
         assert_eq!(acme.publishes(key), 1);
     }
     Ok(())

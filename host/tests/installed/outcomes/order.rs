@@ -1,19 +1,21 @@
 //! The delivery order and serial numbers when a job does not deliver, and exports that are too small.
 
 use waybill_simulated::{Action, Fault, When};
+use waybill_tests::ApiHost;
 use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::{KEEPS, REUSED};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_serial_number_stays_with_its_key_until_job_release_and_is_reused_only_if_its_file_cannot_have_arrived()
+async fn a_serial_number_stays_with_its_key_until_it_is_given_up_and_is_reused_only_if_its_file_cannot_have_arrived()
 -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.no_later_checks();
     acme.rule("acme", "serial = { first = 1 }");
     acme.edit("partners/acme/partner.toml", "name = \"{key}", "name = \"N{serial}");
-    let _host = acme.host().await?;
-    let serial = |job: &str| acme.ok(&format!("waybill job show {job} --json")).json()["serial"].as_i64();
-    let release = |job: &str| acme.run(&format!("waybill job release {job} --reason dropped"));
+    let acme = ApiHost::of(acme, "").await?;
+    let serial = |job: &str| acme.details(job)["serial"].as_i64();
+    let release =
+        |job: &str| acme.admin.post(&format!("/v1/jobs/{job}/releases"), &serde_json::json!({ "reason": "dropped" }));
 
     let first = acme.unsent("a").await?;
     let [canceled, second] = ["b", "c --priority 9"].map(|key| acme.create(key));
@@ -21,23 +23,21 @@ async fn a_serial_number_stays_with_its_key_until_job_release_and_is_reused_only
     acme.ok(&format!("waybill job cancel {canceled}"));
     acme.explain(&second).says(0, &[&format!("previous job, {first}")]);
     acme.run("waybill doctor").says(4, &["order_blocked", &first]);
-    release(&second).says(4, &["NotBlocking"]);
+    release(&second).refuses(409, "NotBlocking");
     let replacement = acme.retry(&first, "");
     acme.becomes(&second, "Completed").await?;
     assert_eq!([&replacement, &canceled, &second].map(|job| serial(job)), [Some(1), None, Some(2)]);
 
     let (dropped, third) = (acme.unsent("d").await?, acme.create("e"));
-    release(&dropped).says(0, &["Released", "number, 3"]);
-    acme.run(&format!("waybill job replace {dropped} --reason again"))
-        .refuses(4, "NotReplaceable")
-        .says(4, &["because rosa"]);
+    acme.run(&format!("waybill job give-up {dropped} --reason dropped")).says(0, &["number, 3"]);
+    acme.run(&format!("waybill job retry {dropped} --reason again")).refuses(4, "NotReplaceable").says(4, &["rosa"]);
     acme.becomes(&third, "Completed").await?;
 
     acme.collects("N4.csv");
     acme.server.once(When::After, Action::Link, Fault::Cut);
     let [unknown, fifth] = ["f", "g"].map(|key| acme.create(key));
     acme.becomes(&unknown, "OutcomeUnknown").await?;
-    release(&unknown).says(0, &["Released", "4 is not"]);
+    release(&unknown).is(200, &["Released", "4 is not"]);
     acme.becomes(&fifth, "Completed").await?;
     assert_eq!(["N1", "N2", "N3", "N4", "N5"].map(|name| acme.publishes(name)), [1; 5]);
     Ok(())

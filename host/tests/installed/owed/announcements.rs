@@ -95,7 +95,7 @@ async fn a_job_that_still_blocks_the_order_is_announced_once_its_problem_is_clos
     host.acme.unsent("monday").await?;
     assert_eq!(host.messages("monday for acme was not delivered").await?, [1, 1]);
 
-    host.acme.ok("waybill job dismiss monday --reason mailed");
+    host.acme.dismiss("monday").is(200, &["1 of 1"]);
     host.acme.run("waybill status").says(4, &["Blocks later jobs"]);
     assert_eq!(host.messages("A job blocks later jobs").await?, [1, 1]);
     Ok(())

@@ -139,7 +139,8 @@ async fn a_hundred_failures_with_one_cause_send_one_message_and_their_resolution
         .until("psql $DB -Atc \"SELECT count(*) || ' told' FROM events WHERE type = 'problem.opened'\"", "100 told")
         .await?;
     server.logs("not delivered").await?;
-    api_host.run("waybill job dismiss --destination acme --reason tests --yes").says(0, &["100 of 100"]);
+    let all = serde_json::json!({ "destination": "acme", "reason": "tests" });
+    api_host.admin.post("/v1/dismissals", &all).is(200, &["100 of 100"]);
     server.logs("100 files were dismissed").await?;
 
     let mails = mails(&server);

@@ -52,8 +52,8 @@ async fn prb_01_a_file_that_failed_or_was_rejected_or_refused_needs_attention_un
     api_host.server.once(When::Before, Action::Write, Fault::Cut);
     let second = api_host.retry(&failed, "");
     api_host.becomes(&second, "Failed/NotDelivered").await?;
-    // The superseded command refuses an earlier job of the delivery. `job give-up` would give up the whole delivery.
-    api_host.run(&format!("waybill job dismiss {failed} --reason stale")).says(4, &[&second]);
+    // A dismissal refuses an earlier job of the delivery. `job give-up` would give up the whole delivery.
+    api_host.dismiss(&failed).is(200, &["0 of 1", &second]);
     are_open(&api_host, &["failed", "refused", "rejected"]);
     api_host.becomes(&api_host.retry(&second, ""), "Completed").await?;
     are_open(&api_host, &["refused", "rejected"]);
@@ -62,7 +62,7 @@ async fn prb_01_a_file_that_failed_or_was_rejected_or_refused_needs_attention_un
     api_host.collects(".part");
     api_host.becomes(&api_host.create("unknown"), "OutcomeUnknown").await?;
     api_host.run("waybill job give-up unknown --reason bored").refuses(4, "OutcomeUnknown");
-    api_host.run("waybill job dismiss unknown --reason bored").says(4, &["may have"]);
+    api_host.dismiss("unknown").is(200, &["0 of 1", "may have"]);
     api_host.run("waybill job give-up mistyped --reason gone").refuses(3, "NotFound");
     api_host.run("waybill job give-up --destination acme --reason old").says(2, &["--yes"]);
     api_host.run("waybill job give-up --destination acme --reason old --dry-run").says(0, &["2 files"]);

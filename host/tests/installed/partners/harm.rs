@@ -63,7 +63,6 @@ async fn the_check_finds_a_server_that_removes_what_is_read_and_names_the_settin
     acme.until("waybill partner list --tenant main", "read_back_mib = 0").await?;
     let check = acme.run("waybill partner check once").says(4, &["read_back_mib = 0", "by a hard link;"]);
     assert!(!check.said.contains("staging"), "{}", check.said);
-    acme.run("waybill partner enable once --reason hope").refuses(4, "Refused").says(4, &["only download"]);
     acme.run("waybill partner resume once --reason hope").refuses(4, "CheckFailed").says(4, &["only download"]);
 
     stop_reading_back(&acme, "once").await?;

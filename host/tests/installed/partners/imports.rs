@@ -112,7 +112,7 @@ async fn only_a_jobs_own_id_settles_it_and_stops_its_replacement_also_after_a_re
     let _host = acme.serve(&["crm"]).await?;
     acme.ok(acme.run("waybill database recover").stdout.rsplit("this plan: ").next().unwrap());
     acme.until("waybill job explain late", "1 of 3 accepted").await?;
-    assert_eq!(acme.ok("waybill job show late --json").json()["reply_fields"], json!({ "id": "imp0" }));
+    assert_eq!(acme.details("late")["reply_fields"], json!({ "id": "imp0" }));
     acme.run("waybill job list --search imp0").says(0, &["late"]);
 
     for (key, request, reply, words) in [

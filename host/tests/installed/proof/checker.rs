@@ -117,7 +117,7 @@ fn untruths(History { notes, .. }: &History) -> Vec<String> {
     }))
 }
 
-/// A period is reported as open by `schedule list`, or by a job for it whose state is not Completed.
+/// A period is reported as open by its schedule, or by a job for it whose state is not Completed.
 fn periods_twice_or_lost(History { partner, notes, jobs, open_periods, .. }: &History) -> Vec<String> {
     let mut delivered: Vec<_> = partner.periods.iter().map(|(_, period)| period).collect();
     delivered.sort_by_key(|period| period.start);

@@ -90,7 +90,7 @@ pub struct History {
     pub jobs: Vec<Job>,
     /// Attempts that passed cutoff 2 after their lease had expired.
     pub unleased: Vec<String>,
-    /// The periods of which `schedule list` says that they have no job.
+    /// The periods of which a schedule says that they have no job.
     pub open_periods: Vec<Period>,
     /// Keys for which a missed deadline was announced.
     pub announced_late: BTreeSet<String>,

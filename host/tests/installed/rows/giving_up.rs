@@ -10,11 +10,11 @@ async fn rows_that_were_paid_by_hand_are_not_paid_again_and_later_jobs_go_on() -
     let acme = payments(&[KEEPS], "once", "in_order = true").await?;
     acme.edit(DESTINATIONS, "row_key =", "max_rows = 2\nrow_key =");
     add(&acme, 3);
-    let _host = acme.host().await?;
+    let acme = ApiHost::of(acme, "").await?;
     acme.unsent("a").await?;
-    for verb in ["release", "dismiss", "give-up"] {
-        acme.run(&format!("waybill job {verb} a --reason 'paid by hand'")).says(4, &["owed 2 rows?"]);
-    }
+    acme.run("waybill job give-up a --reason 'paid by hand'").says(4, &["owed 2 rows?"]);
+    acme.dismiss("a").is(200, &["0 of 1", "owed 2 rows?"]);
+    acme.admin.post("/v1/jobs/a/releases", &serde_json::json!({ "reason": "paid" })).is(409, &["owed 2 rows?"]);
     acme.run("waybill job give-up a --rows written-off --dry-run").says(0, &["--confirm", "2 rows"]);
     acme.ok("waybill job give-up a --rows written-off --reason 'paid by hand'");
     assert_eq!((next_file(&acme, "b").await?, state(&acme, "a").as_str()), (vec![3], "dismissed"));
@@ -58,11 +58,11 @@ async fn an_approver_sees_totals_and_withdrawn_rows_and_refusing_a_file_puts_its
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn prb_01_the_problem_of_a_refused_file_closes_when_its_retried_rows_have_arrived() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS, ANSWERS], "once", "").await?;
-    let _host = acme.host().await?;
+    let acme = ApiHost::of(acme, "").await?;
     acme.delivered("a").await?;
     acme.server.put("/a.csv.ack", "NO a")?;
     acme.until("waybill job explain a", "job retry a").await?;
-    acme.run("waybill job dismiss a --reason seen").says(4, &["2 refused rows"]);
+    acme.dismiss("a").is(200, &["0 of 1", "2 refused rows"]);
     acme.ok("waybill job retry a --reason fixed");
     assert_eq!(state(&acme, "a"), "rows_to_follow");
     assert_eq!((next_file(&acme, "b").await?, state(&acme, "a").as_str()), (vec![1, 2], "rows_settled"));

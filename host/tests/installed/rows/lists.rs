@@ -93,13 +93,13 @@ async fn one_payment_is_dropped_in_the_browser_after_an_approver_has_refused_its
     assert_eq!(totals(&acme, "job:pay"), (4, "100".to_owned()));
     browse(&acme, &acme.admin.url, &acme.admin.token, "droppedPayment");
     assert_eq!(totals(&acme, "state:written-off"), (1, "30".to_owned()));
-    let refused = acme.ok("waybill job show pay --json").json()["job"].as_str().unwrap().to_owned();
+    let refused = acme.details("pay")["job"].as_str().unwrap().to_owned();
     acme.run("waybill job retry pay --reason corrected").says(0, &["3 rows (total 70 EUR)"]);
     let ready =
         async || Ok(acme.admin.get("/v1/jobs/pay/files").json["checksum_to_approve"].as_str().map(str::to_owned));
     let checksum = waybill_tests::wait::until("the rebuilt file", ready).await?;
     acme.ok(&format!("{approver} waybill job approve pay --checksum {checksum} --reason right"));
-    acme.until("waybill job show pay", "Completed").await?;
+    acme.until("waybill job explain pay --full", "code Completed").await?;
     assert_eq!(ids(&acme, "pay"), [1, 2, 4]);
     assert_eq!(
         acme.ok(&format!("waybill job explain {refused} --json")).json()["last_decision"]["reason"],

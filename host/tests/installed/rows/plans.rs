@@ -277,7 +277,7 @@ async fn retrying_a_refused_file_does_not_hide_another_file_that_blocks_its_set(
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn dismissing_the_dispute_about_one_file_of_a_set_writes_off_no_row_of_another() -> anyhow::Result<()> {
     let acme = payments_in_sets().await?;
-    let _host = acme.host().await?;
+    let acme = ApiHost::of(acme, "").await?;
     acme.delivered("a").await?;
     acme.ok("waybill row resend acme 1 2 3 4 --reason phoned");
     acme.delivered("b").await?;
@@ -286,7 +286,7 @@ async fn dismissing_the_dispute_about_one_file_of_a_set_writes_off_no_row_of_ano
         let disputes = "psql $DB -Atc \"SELECT 'disputes', count(*) FROM events WHERE type = 'job.contradicted'\"";
         acme.until(disputes, &format!("disputes|{count}")).await?;
     }
-    acme.run("waybill job dismiss a/1 --reason 'sent again'").says(4, &["whole set"]);
+    acme.dismiss("a/1").is(200, &["0 of 1", "whole set"]);
     acme.run("waybill partner balance acme").says(0, &["4 refused", "0 skipped"]);
     Ok(())
 }

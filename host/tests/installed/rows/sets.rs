@@ -52,12 +52,11 @@ async fn set_01_a_newer_version_of_a_row_waits_for_the_last_file_of_the_earlier_
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn giving_up_one_file_gives_up_the_set_and_resends_no_row_that_has_arrived() -> anyhow::Result<()> {
     let acme = with_manifest("once", "in_order = true").await?;
-    let _host = acme.host().await?;
+    let acme = ApiHost::of(acme, "").await?;
     stopped_at(&acme, "/a-2.csv").await?;
     let later = acme.create("b");
-    for verb in ["give-up", "dismiss"] {
-        acme.run(&format!("waybill job {verb} a/2 --reason broken")).says(4, &["a-1.csv", "all-owed"]);
-    }
+    acme.run("waybill job give-up a/2 --reason broken").says(4, &["a-1.csv", "all-owed"]);
+    acme.dismiss("a/2").is(200, &["0 of 1", "a-1.csv", "all-owed"]);
 
     let plan = &acme.ok("waybill job give-up a/2 --rows owed --reason broken --json").json()["plan"];
     assert_eq!(plan["delivered_files"], serde_json::json!(["a-1.csv"]));
@@ -150,14 +149,13 @@ async fn an_open_set_cannot_be_completed_once_a_later_set_has_one_of_its_rows() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_rows_of_a_set_whose_manifest_was_refused_are_not_lost() -> anyhow::Result<()> {
     let acme = with_manifest("once", "").await?;
-    let _host = acme.host().await?;
+    let acme = ApiHost::of(acme, "").await?;
     acme.delivered("a").await?;
     acme.ok("waybill answer add --job a --result refused --reason malformed");
     acme.until("waybill status", "Refused: ").await?;
     acme.run("waybill partner balance acme").says(0, &["4 unconfirmed", "0 delivered"]);
-    for verb in ["give-up", "dismiss"] {
-        acme.run(&format!("waybill job {verb} a --reason refused")).says(4, &["Settle that file"]);
-    }
+    acme.run("waybill job give-up a --reason refused").says(4, &["Settle that file"]);
+    acme.dismiss("a").is(200, &["0 of 1", "Settle that file"]);
 
     let story = acme.ok("waybill job explain a --json").json();
     let advised = story["recommended"]["command"].as_str().expect("there is advice");

@@ -57,9 +57,10 @@ pub(super) async fn has_schedule(acme: &SftpPartner, name: &str) -> anyhow::Resu
     schedules_with(acme, "acme", &format!(r#""name":"{name}""#)).await
 }
 
-/// Only the superseded `schedule list` includes the schedules that were removed.
+/// All schedules of acme, including those that were removed.
 fn schedules(acme: &SftpPartner) -> Value {
-    acme.ok("waybill schedule list --json").json()
+    let shown = &acme.ok("waybill partner show acme --json").json()["destination"];
+    ["schedules", "removed_schedules"].iter().flat_map(|key| shown[key].as_array().unwrap().clone()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -1,4 +1,4 @@
-//! `waybill partner resume` and `disable`, recorded with who and why.
+//! `waybill partner disable`: makes a destination's jobs wait, and records who did that and why.
 
 use waybill_api::requests::destinations;
 use waybill_api::requests::fields::Words;
@@ -8,7 +8,7 @@ use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 
 #[derive(Debug, clap::Args)]
-pub(in crate::cli) struct Switch {
+pub(in crate::cli) struct Disable {
     /// The destination's name or id.
     destination: String,
     #[command(flatten)]
@@ -20,13 +20,8 @@ pub(in crate::cli) struct Switch {
     by: By,
 }
 
-impl Switch {
-    pub async fn enable(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let request = destinations::EnableDestination { destination: self.destination, reason: Words(self.reason) };
-        output.done(&backend.ask(&self.tenant, Some(&self.by), request).await?, "")
-    }
-
-    pub async fn disable(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
+impl Disable {
+    pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         let request = destinations::PauseDestination { destination: self.destination, reason: Words(self.reason) };
         output.done(&backend.ask(&self.tenant, Some(&self.by), request).await?, "")
     }
