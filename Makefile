@@ -60,9 +60,9 @@ test-all: test test-rest chart-check ## Also tests further servers, a second Pos
 quick: ## Runs some tests after an edit: TESTS='--test suite functions::'. Needs nextest.
 	@tests/quick.sh $(TESTS)
 
-upgrade-check: program ## Builds the latest release, migrates under its running host, recovers from its journal, and runs released plugins.
+upgrade-check: program ## Builds the latest release, migrates under its running host, and recovers from its journal.
 	@tests/released/build.sh $(PROFILE)
-	@TEST_PROFILE=$(PROFILE) tests/long.sh --run-ignored only database::released_host:: database::released_plugins::
+	@TEST_PROFILE=$(PROFILE) tests/long.sh --run-ignored only database::released_host::
 
 check: ## Checks formatting, lints and unit tests of the crates in host/ with uncommitted changes, or of CRATES="store rules".
 	@tests/check.sh $(CRATES)

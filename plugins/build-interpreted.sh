@@ -17,7 +17,7 @@ mkdir -p "$1"
 out=$(cd "$1" && pwd)
 cd "$(dirname "$0")/.."
 tools=${WAYBILL_TOOLS:-$PWD/target/cache/waybill/tools}
-contract=$PWD/wit/0.3.0
+contract=$PWD/wit/0.6.0
 mkdir -p "$tools"
 
 say() { printf 'guests: %s\n' "$*"; }
@@ -136,8 +136,7 @@ all_python() {
 misbehaving_python() {
     local lock=plugins/python/requirements.txt
     tools_of python "$lock" >/dev/null
-    # Of the interface 0.2.0, which is served too.
-    contract=$PWD/wit/0.2.0 build misbehaving-python python tests/plugins/misbehaving-python/misbehaving.py builder "$lock"
+    build misbehaving-python python tests/plugins/misbehaving-python/misbehaving.py builder "$lock"
 }
 
 # This only builds the plugin that tests the sandbox.

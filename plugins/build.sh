@@ -9,8 +9,8 @@ set -eu
 builders="csv-builder fixed-width-builder json-lines-builder xml-builder xlsx-builder template-builder file-builder"
 destinations="sftp-destination https-destination"
 readers="pain002-answers x12-answers csv-answers json-answers xml-answers camt054-answers nacha-answers fixed-width-answers"
-test_builders="misbehaving-builder earlier-builder"
-test_destinations="misbehaving-destination earlier-destination upload-destination"
+test_builders="misbehaving-builder"
+test_destinations="misbehaving-destination upload-destination"
 target=wasm32-unknown-unknown
 
 case "$#:${2:-}" in

@@ -11,10 +11,10 @@ starts=host/src/cli/plugin/template/typescript
 cp host/src/cli/plugin/build/javascript/types.js "$work/types.mjs"
 ln -s "$tools/node_modules" "$work/node_modules"
 
-# check VERSION PART FILE...
+# check PART FILE...
 check() {
-    local version=$1 part=$2 sources
-    shift 2
+    local part=$1 sources
+    shift
     sources=$(mktemp -d -p "$work")
     cp "$@" "$sources"
     node --input-type=module --eval '
@@ -24,16 +24,16 @@ check() {
         const errors = typeErrors({ sources, tools });
         if (errors) console.error(errors);
         process.exit(errors ? 1 : 0);
-    ' "$work/types.mjs" "$tools" "$PWD/wit/$version" "$sources" "$part"
+    ' "$work/types.mjs" "$tools" "$PWD/wit/0.6.0" "$sources" "$part"
 }
 
 # A plugin only takes its types from the library. Here the library's own code is checked against them too.
 mkdir "$work/strict"
 sed 's/"allowJs": true/&, "checkJs": true/' "$starts/tsconfig.json" >"$work/strict/tsconfig.json"
-check 0.6.0 builder "$starts/builder.ts" plugins/libraries/waybill.js host/tests/installed/plugin_commands/library.ts "$work/strict/tsconfig.json"
+check builder "$starts/builder.ts" plugins/libraries/waybill.js host/tests/installed/plugin_commands/library.ts "$work/strict/tsconfig.json"
 for part in destination answers; do
-    check 0.6.0 "$part" "$starts/$part.ts" "$starts/tsconfig.json"
+    check "$part" "$starts/$part.ts" "$starts/tsconfig.json"
 done
 cp "$starts/api.ts" "$work/destination.ts"
-check 0.6.0 destination "$work/destination.ts" "$starts/tsconfig.json"
-check 0.4.0 answers plugins/examples/edifact-contrl/answers/{*.ts,tsconfig.json}
+check destination "$work/destination.ts" "$starts/tsconfig.json"
+check answers plugins/examples/edifact-contrl/answers/{*.ts,tsconfig.json}

@@ -1,6 +1,6 @@
 // A destination for partners who want a file under an agreed name, and perhaps a done-file beside it.
 //
-// It exports what the world `destination` of ../wit demands: four functions. Each call is made in a fresh instance, so
+// It exports what the world `destination` of ../wit demands. Each call is made in a fresh instance, so
 // nothing that is kept in a variable outlives it. What this plugin returns is a report: the host looks by itself, and
 // concludes from what it saw.
 //
@@ -10,7 +10,7 @@
 // | done_file    | the done-file's name, over {key}, {final} and its parts, such as {final.stem}               | no done-file         |
 // | done_content | empty, or sha256: one line as sha256sum writes and checks it                                | empty                |
 
-import { write as log } from 'waybill:partner/log@0.3.0';
+import { write as log } from 'waybill:partner/log@0.6.0';
 
 /** The settings that are read here. The host refuses a bundle that has others. */
 export function declare() {
@@ -82,6 +82,11 @@ export function observe(_job, expected, _before, _auxiliary, look) {
     againAfterSeconds: undefined,
     extra: [],
   }));
+}
+
+/** Only requests to an API are signed. */
+export function sign() {
+  return [];
 }
 
 /** A look at one name. The host reads files back and hashes them by itself. */

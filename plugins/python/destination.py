@@ -1,6 +1,6 @@
 """A destination for partners who want a file under an agreed name, and perhaps a done-file beside it.
 
-It implements what the world `destination` of ../wit demands: four functions. Each call is made in a fresh instance, so
+It implements what the world `destination` of ../wit demands. Each call is made in a fresh instance, so
 nothing that is kept in a module's variable outlives it. What this plugin returns is a report: the host looks by itself,
 and concludes from what it saw.
 
@@ -19,6 +19,7 @@ from wit_world.imports import log
 from wit_world.imports.evidence import Listing, Observation, Receipt
 from wit_world.imports.remote import Found_Present, Reader, Writer
 from wit_world.imports.settings import Declaration, Kind_Choice, Kind_Text
+from wit_world.imports.signing import Request, Sealed
 from wit_world.imports.types import (
     Failure_Invalid,
     Failure_Stopped,
@@ -98,6 +99,10 @@ class WitWorld(wit_world.WitWorld):
             again_after_seconds=None,
             extra=[],
         )
+
+    def sign(self, settings: list[Setting], request: Request) -> list[tuple[str, Sealed]]:
+        """Only requests to an API are signed."""
+        return []
 
 
 def listing(look: Reader, name: str) -> Listing:

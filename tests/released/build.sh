@@ -1,12 +1,10 @@
 #!/usr/bin/env bash
-# Builds what `make upgrade-check` needs of earlier releases into target/released, unless it is there: the program of the
-# latest release, in the Cargo profile that the argument names, and the built-in plugins of 0.4.0.
+# Builds the program of the latest release into target/released for `make upgrade-check`, unless it is there. The argument
+# names the Cargo profile.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 latest=d57b1d2b7393fb4aebdc289ad9561dda82eb6ff0
-# The last release whose plugins use an interface that the host serves through an adapter.
-version_0_4_0=598505f9be97141d4988e17a5d5af79f63285851
 
 case "$#:${1:-}" in
     1:dev | 1:release) profile=$1 folder=${1/dev/debug} ;;
@@ -35,10 +33,4 @@ if ! is_built commit "$latest $profile"; then
     (cd "$sources/$latest" && CARGO_INCREMENTAL=0 cargo build --profile "$profile" --locked --bin waybill --target-dir "$build")
     mv "$build/$folder/waybill" "$released/waybill"
     echo "$latest $profile" >"$released/commit"
-fi
-
-if ! is_built plugins-0.4.0/commit $version_0_4_0; then
-    unpack $version_0_4_0
-    "$sources/$version_0_4_0/plugins/build.sh" "$released/plugins-0.4.0" builtin
-    echo $version_0_4_0 >"$released/plugins-0.4.0/commit"
 fi

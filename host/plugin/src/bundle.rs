@@ -26,11 +26,11 @@ use crate::sandbox::call;
 use crate::sandbox::call::{Bounds, run};
 use crate::sandbox::call_error::CallError;
 use crate::sandbox::declarations::Declarations;
+use crate::sandbox::exports::{AnswersWorld, BuilderWorld, DeliverCall, DestinationWorld};
 use crate::sandbox::meanings::Meanings;
 use crate::sandbox::measure::Usage;
 use crate::sandbox::reported::{PluginReport, bounded_name};
 use crate::sandbox::source_wait::SourceWait;
-use crate::sandbox::versions::{AnswersWorld, BuilderWorld, DeliverCall, DestinationWorld};
 use crate::sandbox::worlds::{self, CallIdentity, RedactionSet, State};
 use waybill_bundle::signatures::Signed;
 use waybill_bundle::{ComponentFile, DataMember, Manifest, Member, RefusedDestination};
@@ -57,29 +57,29 @@ pub(crate) struct Prepared {
     pub warnings: Vec<String>,
     pub signed: Option<Signed>,
     pub unsigned_url_files: Vec<String>,
-    pub builder: Option<Arc<dyn BuilderWorld>>,
-    pub destination: Option<Arc<dyn DestinationWorld>>,
+    pub builder: Option<Arc<BuilderWorld>>,
+    pub destination: Option<Arc<DestinationWorld>>,
     /// The plugin that signs requests, if `destination` is a built-in one.
-    pub signer: Option<Arc<dyn DestinationWorld>>,
+    pub signer: Option<Arc<DestinationWorld>>,
     /// The builders that members use, by their files.
     pub member_builders: BTreeMap<String, MemberBuilder>,
     pub readers: Vec<LoadedReader>,
 }
 
 pub(crate) struct LoadedReader {
-    pub world: Arc<dyn AnswersWorld>,
+    pub world: Arc<AnswersWorld>,
     pub sha256: Sha256,
     pub meanings: Arc<Meanings>,
 }
 
 pub(crate) struct MemberBuilder {
-    pub world: Arc<dyn BuilderWorld>,
+    pub world: Arc<BuilderWorld>,
     pub declarations: Declarations,
 }
 
 /// The builder of one call: the bundle's own, or that of a member.
 pub(crate) struct ChosenBuilder<'a> {
-    world: Arc<dyn BuilderWorld>,
+    world: Arc<BuilderWorld>,
     component: &'a ComponentFile,
     declarations: &'a Declarations,
     reads_all: bool,
@@ -282,7 +282,7 @@ impl Bundle {
         Ok(worlds::observation(&state, observation))
     }
 
-    fn destination_world(&self) -> Result<Arc<dyn DestinationWorld>, CallError> {
+    fn destination_world(&self) -> Result<Arc<DestinationWorld>, CallError> {
         let none = || CallError::host("the bundle has only a builder");
         self.prepared.destination.clone().ok_or_else(none)
     }

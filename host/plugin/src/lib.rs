@@ -44,7 +44,7 @@ pub use registry::served::{Registry, ServedDestination};
 pub use row_labels::{LabelReport, RowLabels};
 pub use sandbox::baseline::BaselineTrial;
 pub use sandbox::call_error::{CallError, FailureKind, LimitKind};
-pub use sandbox::component::{ComponentIdentity, InterfaceVersion, check_component, identify_component};
+pub use sandbox::component::{ComponentIdentity, INTERFACE_VERSION, check_component, identify_component};
 pub use sandbox::measure::{CallMeasurement, Meter, PluginRequest};
 pub use sandbox::reader_output::{ConvertedText, ReaderOutput};
 pub use sandbox::reported::{PluginReport, ReportedAcknowledgment};

@@ -188,13 +188,6 @@ impl Reader {
         Ok(files.map(|entry| entry.name).collect())
     }
 
-    /// Always returns `None` for a declared name. Servers do not agree on the layout of any SFTP extension for digests,
-    /// and the host's own read-back proves more.
-    pub fn digest(&self, name: &str, _algorithm: &str) -> Result<Option<Vec<u8>>, RemoteError> {
-        self.require_declared(name)?;
-        Ok(None)
-    }
-
     fn require_declared(&self, name: &str) -> Result<(), RemoteError> {
         if self.names.may_look_at(name) {
             return Ok(());

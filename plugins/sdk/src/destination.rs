@@ -109,12 +109,6 @@ impl Reader {
     pub fn list(&self, name: &str) -> Result<Listing, Failure> {
         Ok(Listing { name: name.to_owned(), found: self.stat(name)?, sha256: None, extra: vec![] })
     }
-
-    /// This remains for sources that were written before the interface 0.6.0. No host has ever returned a digest.
-    #[doc(hidden)]
-    pub fn digest(&self, _name: &str, _algorithm: &str) -> Result<Option<Vec<u8>>, Failure> {
-        Ok(None)
-    }
 }
 
 impl Receipt {

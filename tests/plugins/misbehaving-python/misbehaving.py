@@ -13,6 +13,12 @@ from wit_world.imports.types import Job
 
 
 class WitWorld(wit_world.WitWorld):
+    def declare(self) -> None:
+        return None
+
+    def check(self, job: Job) -> None:
+        pass
+
     def build(self, job: Job, output: File) -> Built:
         match next(setting.value for setting in job.settings if setting.name == "how"):
             case "raise":

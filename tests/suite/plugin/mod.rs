@@ -12,5 +12,4 @@ mod reload;
 mod settings;
 mod swallowed;
 mod together;
-mod versions;
 mod words;

@@ -126,14 +126,14 @@ async fn plg_02_each_broken_bundle_is_refused_with_one_sentence_and_the_others_a
         (
             "builder-writes",
             "builder.wasm",
-            component_importing("waybill:partner/remote@0.1.0"),
-            &["builder.wasm", "`waybill:partner/remote@0.1.0`", "does not provide it"],
+            component_importing("waybill:partner/remote@0.6.0"),
+            &["builder.wasm", "`waybill:partner/remote@0.6.0`", "does not provide it"],
         ),
         (
             "version",
             "builder.wasm",
-            patched(&good_builder, "@0.6.0", "@0.9.0"),
-            &["builder.wasm", "waybill:partner 0.9.0", "supports 0.1.0, 0.2.0"],
+            patched(&good_builder, "@0.6.0", "@0.5.0"),
+            &["builder.wasm", "waybill:partner 0.5.0", "only 0.6.0", "waybill plugin build"],
         ),
         (
             "changed-types",

@@ -368,7 +368,6 @@ async fn plg_04_a_reader_sees_declared_names_only_and_stops_when_told() -> anyho
     for name in ["other.csv", "../k.csv", "/k.csv", "./k.csv", "k.csv/", "", "."] {
         assert!(matches!(reader.stat(name).await, Err(RemoteError::Forbidden { .. })), "{name}");
         assert!(matches!(reader.read(name, 0, 10).await, Err(RemoteError::Forbidden { .. })), "{name}");
-        assert!(matches!(reader.digest(name, "sha256"), Err(RemoteError::Forbidden { .. })), "{name}");
     }
     assert!(matches!(reader.entries("..", "", 10).await, Err(RemoteError::Forbidden { .. })));
     assert_eq!(partner.server.log().len(), requests, "nothing was sent");

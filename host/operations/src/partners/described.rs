@@ -103,7 +103,7 @@ pub fn describe(examined: &ExaminedBundle) -> Described {
                 file: component.file.clone(),
                 bytes: component.bytes,
                 sha256: component.sha256.to_string(),
-                version: component.version.map(waybill_plugin::InterfaceVersion::name),
+                version: component.version,
                 imports: component.imports.clone(),
             })
             .collect(),
@@ -307,10 +307,10 @@ mod tests {
 
     #[test]
     fn a_runtimes_wasi_is_told_in_few_words() {
-        let names = ["waybill:partner/log@0.2.0", "wasi:cli/stdin@0.2.9", "wasi:io/poll@0.2.9"].map(str::to_owned);
+        let names = ["waybill:partner/log@0.6.0", "wasi:cli/stdin@0.2.9", "wasi:io/poll@0.2.9"].map(str::to_owned);
         let told =
-            "waybill:partner/log@0.2.0, 2 WASI interfaces for its runtime, which reach nothing outside the sandbox";
+            "waybill:partner/log@0.6.0, 2 WASI interfaces for its runtime, which reach nothing outside the sandbox";
         assert_eq!(imported(&names), told);
-        assert_eq!((imported(&names[..1]).as_str(), imported(&[]).as_str()), ("waybill:partner/log@0.2.0", "nothing"));
+        assert_eq!((imported(&names[..1]).as_str(), imported(&[]).as_str()), ("waybill:partner/log@0.6.0", "nothing"));
     }
 }

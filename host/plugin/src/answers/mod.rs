@@ -134,7 +134,7 @@ impl Bundle {
         // quote content, and the samples in a plugin test are not confidential.
         let is_redacted = terms.reader.builtin().is_none() && !destination.is_rehearsed();
         let meanings = Arc::clone(&reader.meanings);
-        state.reading = Some(Reading::new(content.clone(), meanings, output.clone(), Arc::clone(&record), is_redacted));
+        state.reading = Some(Reading::new(content.bytes(), meanings, output.clone(), Arc::clone(&record), is_redacted));
         state.input = Some(content.clone());
         let seconds = terms.read_seconds;
         let (world, name, options) =

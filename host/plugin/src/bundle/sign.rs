@@ -14,13 +14,13 @@ use crate::destination::Destination;
 use crate::sandbox::bindings::types::Setting;
 use crate::sandbox::call::{self, Bounds, run};
 use crate::sandbox::call_error::CallError;
+use crate::sandbox::exports::DestinationWorld;
 use crate::sandbox::measure::{Meter, Usage};
-use crate::sandbox::versions::DestinationWorld;
 use crate::sandbox::worlds::{CallIdentity, State, signing};
 
 struct SignExport {
     engine: Engine,
-    world: Arc<dyn DestinationWorld>,
+    world: Arc<DestinationWorld>,
     partner: Arc<str>,
     limits: Limits,
     settings: Vec<Setting>,

@@ -12,7 +12,7 @@ use waybill_rules::job::facts::Sha256;
 use super::scan::bundle_directories;
 use crate::destination::Destination;
 use crate::error::PluginError;
-use crate::sandbox::component::{self, CheckedComponent, InterfaceVersion, Validation};
+use crate::sandbox::component::{self, CheckedComponent, INTERFACE_VERSION, Validation};
 use crate::sandbox::engine;
 use waybill_bundle::signatures::SignaturePolicy;
 use waybill_bundle::{
@@ -44,7 +44,7 @@ pub struct ExaminedComponent {
     pub bytes: usize,
     pub sha256: Sha256,
     /// The version of the plugin interface that it was built for, or `None` if it does not match its world.
-    pub version: Option<InterfaceVersion>,
+    pub version: Option<&'static str>,
     pub imports: Vec<String>,
 }
 
@@ -220,7 +220,7 @@ impl ExaminedBundle {
         };
         let length = bytes.len();
         let (version, imports) = match component::admit(engine, bytes, world, Validation::Needed) {
-            Ok(CheckedComponent { version, imports, .. }) => (Some(version), imports),
+            Ok(CheckedComponent { imports, .. }) => (Some(INTERFACE_VERSION), imports),
             Err(what) => {
                 self.problems.push(BundleFault::Component { file: file.clone(), what });
                 (None, Vec::new())

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tokio::time::Instant;
-use wasmtime::component::{Component, Linker};
+use wasmtime::component::{Component, InstancePre, Linker};
 use wasmtime::{Engine, Strategy};
 use waybill_bundle::signatures::SignaturePolicy;
 use waybill_bundle::{
@@ -21,12 +21,16 @@ use crate::bundle::{Bundle, LoadedReader, MemberBuilder, Prepared};
 use crate::destination::Destination;
 use crate::error::PluginError;
 use crate::sandbox::baseline::{BaselineTrial, LARGE_BYTES};
+use crate::sandbox::bindings::answers::AnswersPre;
+use crate::sandbox::bindings::builder::BuilderPre;
+use crate::sandbox::bindings::destination::DestinationPre;
 use crate::sandbox::cache::Cache;
-use crate::sandbox::component::{self, CheckedComponent, InterfaceVersion, Validation};
+use crate::sandbox::component::{self, CheckedComponent, Validation};
 use crate::sandbox::declarations::Declarations;
+use crate::sandbox::engine;
+use crate::sandbox::exports::{AnswersWorld, BuilderWorld, DestinationWorld};
 use crate::sandbox::linked::Linked;
 use crate::sandbox::worlds::{State, link, wasi};
-use crate::sandbox::{engine, frozen_javascript, versions};
 
 /// The niceness of a host's threads that compile.
 const NICENESS: i32 = 10;
@@ -63,25 +67,31 @@ struct SharedParts {
     engine: Engine,
     trial: Option<BaselineTrial>,
     cache: Cache,
-    builders: Linked<dyn versions::BuilderWorld>,
-    destinations: Linked<dyn versions::DestinationWorld>,
-    readers: Linked<dyn versions::AnswersWorld>,
+    builders: Linked<BuilderWorld>,
+    destinations: Linked<DestinationWorld>,
+    readers: Linked<AnswersWorld>,
     compilers: rayon::ThreadPool,
     most: Option<Limits>,
 }
 
 impl SharedParts {
-    /// Links the host's side of the component's world and version, and stubs for the WASI that it imports.
-    fn linker(
+    /// Compiles a component, and links the host's side of its world, and stubs for the WASI that it imports.
+    fn link<Pre>(
         &self,
-        component: &Component,
+        read: ComponentBytes,
         world: World,
-        version: InterfaceVersion,
-    ) -> wasmtime::Result<Linker<State>> {
+        bundle: &str,
+        compiling: Compiling,
+        with_exports: impl FnOnce(InstancePre<State>) -> wasmtime::Result<Pre>,
+    ) -> Result<Arc<Pre>, BundleFault> {
+        let file = read.file.clone();
+        let component = self.compile(read, world, bundle, compiling)?;
         let mut linker = Linker::new(&self.engine);
-        link::link(&mut linker, world, version)?;
-        wasi::define(&mut linker, component, world)?;
-        Ok(linker)
+        link::link(&mut linker, world)
+            .and_then(|()| wasi::define(&mut linker, &component, world))
+            .and_then(|()| with_exports(linker.instantiate_pre(&component)?))
+            .map(Arc::new)
+            .map_err(|error| types_differ(&file, world, &error))
     }
 }
 
@@ -248,18 +258,10 @@ fn load_bundle(
         None => read()?,
     };
     let DestinationList { entries, refused } = list;
-    let warnings = [&builder, &destination].into_iter().flatten().chain(&readers).chain(&others);
-    let warnings = warnings.filter_map(|read| frozen_javascript::warning(&read.file, &read.bytes));
-    let warnings = warnings.chain(destinations_text.as_ref().and_then(|texts| texts.warning.clone())).collect();
+    let warnings = Vec::from_iter(destinations_text.as_ref().and_then(|texts| texts.warning.clone()));
     let link_builder = |read: ComponentBytes| {
-        let file = read.file.clone();
-        shared.builders.get_or_link(read.sha256, || {
-            let (compiled, version) = shared.compile(read, World::Builder, name, compiling)?;
-            let prepared = shared
-                .linker(&compiled, World::Builder, version)
-                .and_then(|linker| versions::builder(version, linker.instantiate_pre(&compiled)?));
-            prepared.map_err(|error| types_differ(&file, World::Builder, &error))
-        })
+        let exports = |linked| BuilderPre::new(linked).map(BuilderWorld);
+        shared.builders.get_or_link(read.sha256, || shared.link(read, World::Builder, name, compiling, exports))
     };
     let builder = builder.map(link_builder).transpose()?;
     let mut worlds = Vec::from_iter(builder.clone().map(|world| (manifest.builder.file.clone(), world)));
@@ -271,22 +273,12 @@ fn load_bundle(
         .map(|(file, world)| (file, MemberBuilder { world, declarations: Declarations::default() }))
         .collect();
     let link_destination = |read: ComponentBytes| {
-        let file = read.file.clone();
-        shared.destinations.get_or_link(read.sha256, || {
-            let (compiled, version) = shared.compile(read, World::Destination, name, compiling)?;
-            let prepared = shared
-                .linker(&compiled, World::Destination, version)
-                .and_then(|linker| versions::destination(version, linker.instantiate_pre(&compiled)?));
-            prepared.map_err(|error| types_differ(&file, World::Destination, &error))
-        })
+        let exports = |linked| DestinationPre::new(linked).map(DestinationWorld);
+        shared.destinations.get_or_link(read.sha256, || shared.link(read, World::Destination, name, compiling, exports))
     };
     let mut destination = destination.map(link_destination).transpose()?;
     let readers =
         readers.into_iter().map(|read| shared.link_reader(read, name, compiling)).collect::<Result<_, _>>()?;
-    if manifest.signs_requests() && destination.as_ref().is_some_and(|world| !world.can_sign()) {
-        let what = "cannot sign requests, as [api.signing] needs; build it for interface 0.6.0 or later".to_owned();
-        return Err(BundleFault::Component { file: manifest.destination.file, what });
-    }
     let signer = match destination {
         Some(_) if *manifest.sender() != manifest.destination => {
             destination.replace(link_destination(read_component(directory, manifest.sender())?)?)
@@ -337,14 +329,8 @@ impl SharedParts {
         bundle: &str,
         compiling: Compiling,
     ) -> Result<LoadedReader, BundleFault> {
-        let (file, sha256) = (read.file.clone(), read.sha256);
-        let world = self.readers.get_or_link(sha256, || {
-            let (compiled, version) = self.compile(read, World::Answers, bundle, compiling)?;
-            let prepared = self
-                .linker(&compiled, World::Answers, version)
-                .and_then(|linker| versions::answers(linker.instantiate_pre(&compiled)?));
-            prepared.map_err(|error| types_differ(&file, World::Answers, &error))
-        })?;
+        let (sha256, exports) = (read.sha256, |linked| AnswersPre::new(linked).map(AnswersWorld));
+        let world = self.readers.get_or_link(sha256, || self.link(read, World::Answers, bundle, compiling, exports))?;
         Ok(LoadedReader { world, sha256, meanings: Arc::default() })
     }
 
@@ -354,20 +340,19 @@ impl SharedParts {
         world: World,
         bundle: &str,
         compiling: Compiling,
-    ) -> Result<(Component, InterfaceVersion), BundleFault> {
+    ) -> Result<Component, BundleFault> {
         let ComponentBytes { file, bytes, sha256 } = read;
         let cached = self.cache.find(&self.engine, sha256);
         if cached.is_none() && compiling == Compiling::IfSmall && bytes.len() >= LARGE_BYTES {
             return Err(BundleFault::NotCompiled { file });
         }
         let validation = if cached.is_some() { Validation::Done } else { Validation::Needed };
-        let CheckedComponent { component, version, .. } = match component::admit(&self.engine, bytes, world, validation)
-        {
+        let CheckedComponent { component, .. } = match component::admit(&self.engine, bytes, world, validation) {
             Ok(admitted) => admitted,
             Err(what) => return Err(BundleFault::Component { file, what }),
         };
         if let Some(compiled) = cached {
-            return Ok((compiled, version));
+            return Ok(compiled);
         }
         if compiling == Compiling::Never {
             return Err(BundleFault::NotCompiled { file });
@@ -380,13 +365,10 @@ impl SharedParts {
             tracing::info!(bundle, file, "compiled in {seconds:.1} s and cached");
             Ok(compiled)
         };
-        match self.cache.compile(&self.engine, sha256, compile) {
-            Ok(compiled) => Ok((compiled, version)),
-            Err(error) => {
-                let what = format!("{NOT_COMPILABLE}: {}", component::one_line(&error.root_cause().to_string()));
-                Err(BundleFault::Component { file, what })
-            }
-        }
+        self.cache.compile(&self.engine, sha256, compile).map_err(|error| {
+            let what = format!("{NOT_COMPILABLE}: {}", component::one_line(&error.root_cause().to_string()));
+            BundleFault::Component { file: file.clone(), what }
+        })
     }
 }
 

@@ -16,8 +16,8 @@ use crate::sandbox::bindings::settings::Declaration;
 use crate::sandbox::call::run;
 use crate::sandbox::call_error::CallError;
 use crate::sandbox::declarations::Declarations;
+use crate::sandbox::exports::Configurable;
 use crate::sandbox::measure::Meter;
-use crate::sandbox::versions::Configurable;
 use waybill_bundle::{BundleFault, DocumentTexts, Member, Part};
 
 /// The name of a setting, and what is wrong with it.
@@ -34,7 +34,7 @@ pub(crate) async fn check(mut bundle: Bundle, texts: &DocumentTexts) -> Result<B
     bundle.prepared_mut().declarations = Declarations { builder, destination };
     let mut of_members = Vec::new();
     for (file, builder) in &bundle.prepared.member_builders {
-        of_members.push(declared(&bundle, Some(builder.world.clone()), file).await?);
+        of_members.push(declared(&bundle, Some(Configurable::Builder(Arc::clone(&builder.world))), file).await?);
     }
     for (builder, declared) in bundle.prepared_mut().member_builders.values_mut().zip(of_members) {
         builder.declarations = Declarations::of_builder(declared);
@@ -181,7 +181,7 @@ impl Bundle {
 
 async fn declared(
     bundle: &Bundle,
-    plugin: Option<Arc<dyn Configurable>>,
+    plugin: Option<Configurable>,
     file: &str,
 ) -> Result<Option<Vec<Declaration>>, BundleFault> {
     let Some(plugin) = plugin else { return Ok(None) };
@@ -239,7 +239,7 @@ async fn try_member(bundle: &Bundle, destination: &Destination, member: &Member)
         builder.declarations.fault(name, value).map_or(Ok(()), |what| Err((name.clone(), what)))?;
     }
     require(&own, builder.declarations.required())?;
-    try_plugin(bundle, builder.world.clone(), &own).await
+    try_plugin(bundle, Configurable::Builder(Arc::clone(&builder.world)), &own).await
 }
 
 fn check_zip_entry(destination: &Destination) -> Result<(), SettingFault> {
@@ -256,11 +256,7 @@ fn require<'a>(destination: &Destination, mut names: impl Iterator<Item = &'a st
     Err((name.to_owned(), what))
 }
 
-async fn try_plugin(
-    bundle: &Bundle,
-    plugin: Arc<dyn Configurable>,
-    destination: &Destination,
-) -> Result<(), SettingFault> {
+async fn try_plugin(bundle: &Bundle, plugin: Configurable, destination: &Destination) -> Result<(), SettingFault> {
     let numbered = destination.for_job(JobInputs::numbered(destination.rules.serial.map(|serial| serial.first.into())));
     let job = plugin_job(&numbered, &sample_job(destination)).map_err(|error| (String::new(), error.to_string()))?;
     let called = run(store(bundle, "check"), BOUNDS, |mut store| async move {
@@ -274,15 +270,15 @@ async fn try_plugin(
     })
 }
 
-fn plugin(bundle: &Bundle, part: Part) -> Option<Arc<dyn Configurable>> {
+fn plugin(bundle: &Bundle, part: Part) -> Option<Configurable> {
     match part {
-        Part::Builder => Some(bundle.prepared.builder.clone()?),
-        Part::Destination => Some(bundle.prepared.destination.clone()?),
+        Part::Builder => bundle.prepared.builder.clone().map(Configurable::Builder),
+        Part::Destination => bundle.prepared.destination.clone().map(Configurable::Destination),
     }
 }
 
-fn signer(bundle: &Bundle) -> Option<Arc<dyn Configurable>> {
-    Some(bundle.prepared.signer.clone()?)
+fn signer(bundle: &Bundle) -> Option<Configurable> {
+    bundle.prepared.signer.clone().map(Configurable::Destination)
 }
 
 fn file(bundle: &Bundle, part: Part) -> &str {

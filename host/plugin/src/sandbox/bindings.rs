@@ -1,5 +1,4 @@
-//! The bindings of all worlds, generated from the newest version of the plugin interface in `wit/`. Earlier versions
-//! generate theirs in [`super::versions`]. [`super::worlds::link`] links the imports of every version.
+//! The bindings of all worlds, generated from the plugin interface in `wit/`.
 
 pub(crate) mod builder {
     wasmtime::component::bindgen!({

@@ -15,44 +15,13 @@ use waybill_bundle::World;
 /// The package that plugins are written against.
 pub(crate) const PACKAGE: &str = "waybill:partner";
 
-/// A version of the plugin interface that this host supports. A plugin's imports name the one that it was built for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum InterfaceVersion {
-    V0_1_0,
-    V0_2_0,
-    V0_3_0,
-    V0_4_0,
-    V0_5_0,
-    V0_6_0,
-}
-
-impl InterfaceVersion {
-    pub const ALL: [Self; 6] = [Self::V0_1_0, Self::V0_2_0, Self::V0_3_0, Self::V0_4_0, Self::V0_5_0, Self::V0_6_0];
-    /// The version for new plugins.
-    pub const NEWEST: Self = Self::V0_6_0;
-
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::V0_1_0 => "0.1.0",
-            Self::V0_2_0 => "0.2.0",
-            Self::V0_3_0 => "0.3.0",
-            Self::V0_4_0 => "0.4.0",
-            Self::V0_5_0 => "0.5.0",
-            Self::V0_6_0 => "0.6.0",
-        }
-    }
-
-    /// Lists the supported versions for a message.
-    fn served() -> String {
-        Self::ALL.map(Self::name).join(", ")
-    }
-}
+/// The version of that package that this host serves. A plugin's imports name the one that it was built for.
+pub const INTERFACE_VERSION: &str = "0.6.0";
 
 /// A component whose imports and exports match its world by name.
 pub(crate) struct CheckedComponent {
     /// The component's bytes, after encoding if the file was a core module.
     pub component: Vec<u8>,
-    pub version: InterfaceVersion,
     pub imports: Vec<String>,
 }
 
@@ -60,7 +29,6 @@ pub(crate) struct CheckedComponent {
 #[derive(Debug)]
 pub struct ComponentIdentity {
     pub world: World,
-    pub version: InterfaceVersion,
     pub imports: Vec<String>,
 }
 
@@ -72,7 +40,7 @@ pub(crate) enum Validation {
     Done,
 }
 
-/// The functions that a component of this part must export in every version.
+/// The functions by which a component of this part is recognized.
 const fn exports_of(part: World) -> &'static [&'static str] {
     match part {
         World::Builder => &["build"],
@@ -81,13 +49,12 @@ const fn exports_of(part: World) -> &'static [&'static str] {
     }
 }
 
-/// The functions that later versions have added. Authors may leave them out, because their build then adds defaults.
-const fn added_exports_of(part: World, version: InterfaceVersion) -> &'static [&'static str] {
-    match (part, version) {
-        (_, InterfaceVersion::V0_1_0 | InterfaceVersion::V0_2_0) => &[],
-        (World::Answers, _) => &["declare"],
-        (World::Destination, InterfaceVersion::V0_6_0) => &["declare", "check", "sign"],
-        (World::Builder | World::Destination, _) => &["declare", "check"],
+/// Its other exports. Authors may leave them out, because their build then adds defaults.
+const fn optional_exports_of(part: World) -> &'static [&'static str] {
+    match part {
+        World::Builder => &["declare", "check"],
+        World::Destination => &["declare", "check", "sign"],
+        World::Answers => &["declare"],
     }
 }
 
@@ -121,8 +88,8 @@ pub(crate) fn admit(
 ) -> Result<CheckedComponent, String> {
     guarded(|| {
         let component = as_component(engine, bytes, validation)?;
-        let ComponentIdentity { version, imports, .. } = check_names(&component, Some(world))?;
-        Ok(CheckedComponent { component, version, imports })
+        let ComponentIdentity { imports, .. } = check_names(&component, Some(world))?;
+        Ok(CheckedComponent { component, imports })
     })
 }
 
@@ -199,13 +166,13 @@ fn check_names(component: &[u8], expected: Option<World>) -> Result<ComponentIde
     let imports: Vec<String> = found.imports.keys().map(name_of).collect();
     let exports: Vec<String> = found.exports.keys().map(name_of).collect();
     // The version is checked first, because a plugin for another version fails every other check too.
-    let version = version_of(imports.iter().chain(&exports))?;
+    imports.iter().chain(&exports).try_for_each(|name| check_version(name))?;
     let world = expected.map_or_else(|| world_of(&exports), Ok)?;
     check_not_swapped(&exports, world)?;
     check_imports(&imports, world)?;
-    check_exports(&exports, world, version)?;
+    check_exports(&exports, world)?;
     let imports = imports.into_iter().filter(|name| name.contains(':')).collect();
-    Ok(ComponentIdentity { world, version, imports })
+    Ok(ComponentIdentity { world, imports })
 }
 
 /// The world whose functions are all exported. Failing that, one of which some are, so that the missing ones get named.
@@ -217,36 +184,20 @@ fn world_of(exports: &[String]) -> Result<World, String> {
     })
 }
 
-/// The version that all names of the package carry. If there are none, later checks report what is missing.
-fn version_of<'a>(names: impl Iterator<Item = &'a String>) -> Result<InterfaceVersion, String> {
-    let mut found = None;
-    for name in names {
-        let Some(version) = version_in(name)? else { continue };
-        if found.is_some_and(|found| found != version) {
-            return Err(format!(
-                "uses two versions of {PACKAGE}; build it against one of {}",
-                InterfaceVersion::served()
-            ));
+fn check_version(name: &str) -> Result<(), String> {
+    let Some(rest) = name.strip_prefix(PACKAGE) else { return Ok(()) };
+    match rest.split_once('@') {
+        Some((_, INTERFACE_VERSION)) => Ok(()),
+        Some((_, version)) => Err(format!(
+            "was built for {PACKAGE} {}, but this host serves only {INTERFACE_VERSION}; rebuild it with `waybill plugin \
+             build`, and sign the bundle again if it was signed. If the bundle has its own wit/ or waybill-guest/, first \
+             move its sources into a project from `waybill plugin new`",
+            one_line(version)
+        )),
+        None => {
+            Err(format!("uses {} without a version; this host serves {PACKAGE} {INTERFACE_VERSION}", one_line(name)))
         }
-        found = Some(version);
     }
-    Ok(found.unwrap_or(InterfaceVersion::NEWEST))
-}
-
-fn version_in(name: &str) -> Result<Option<InterfaceVersion>, String> {
-    let Some(rest) = name.strip_prefix(PACKAGE) else { return Ok(None) };
-    let Some((_, version)) = rest.split_once('@') else {
-        let served = InterfaceVersion::served();
-        return Err(format!("uses {} without a version; this host serves {PACKAGE} {served}", one_line(name)));
-    };
-    let known = InterfaceVersion::ALL.into_iter().find(|served| served.name() == version);
-    known.map(Some).ok_or_else(|| {
-        format!(
-            "was built for {PACKAGE} {}, but this host supports {}; build it for a supported version",
-            one_line(version),
-            InterfaceVersion::served()
-        )
-    })
 }
 
 /// The files of a bundle are easily swapped, and every other message would mislead then.
@@ -260,13 +211,12 @@ fn check_not_swapped(exports: &[String], world: World) -> Result<(), String> {
     ))
 }
 
-fn check_exports(exports: &[String], world: World, version: InterfaceVersion) -> Result<(), String> {
-    let wanted = [exports_of(world), added_exports_of(world, version)].concat();
+fn check_exports(exports: &[String], world: World) -> Result<(), String> {
+    let wanted = [exports_of(world), optional_exports_of(world)].concat();
     let Some(missing) = first_missing(exports, &wanted) else { return Ok(()) };
     Err(format!(
-        "does not export `{missing}`, which the world `{}` of {PACKAGE} {} requires (it exports {})",
+        "does not export `{missing}`, which the world `{}` of {PACKAGE} {INTERFACE_VERSION} requires (it exports {})",
         world.name(),
-        version.name(),
         if exports.is_empty() { "nothing".to_owned() } else { one_line(&exports.join(", ")) }
     ))
 }
@@ -337,24 +287,20 @@ mod tests {
     }
 
     #[test]
-    fn an_unsupported_version_is_reported_with_the_supported_ones() {
-        let version = |name: &str| version_of([name.to_owned()].iter());
-        let error = version("waybill:partner/types@0.9.0").unwrap_err();
-        assert!(error.contains("0.9.0") && error.contains("supports 0.1.0, 0.2.0"), "{error}");
-        assert_eq!(version("waybill:partner/types@0.1.0"), Ok(InterfaceVersion::V0_1_0));
-        assert_eq!(version("waybill:partner/types@0.2.0"), Ok(InterfaceVersion::V0_2_0));
-        let both = ["waybill:partner/types@0.1.0".to_owned(), "waybill:partner/log@0.2.0".to_owned()];
-        assert!(version_of(both.iter()).unwrap_err().contains("two versions"));
-        assert!(version("waybill:partner/types").unwrap_err().contains("without a version"));
-        assert!(version("wasi:cli/environment@0.2.0").is_ok(), "told later, as an import");
+    fn another_version_is_refused_with_the_steps_to_rebuild() {
+        for version in ["0.1.0", "0.5.0", "0.9.0"] {
+            let error = check_version(&format!("waybill:partner/types@{version}")).unwrap_err();
+            assert!([version, "only 0.6.0", "plugin build"].iter().all(|part| error.contains(part)), "{error}");
+        }
+        assert_eq!(check_version("waybill:partner/types@0.6.0"), Ok(()));
+        assert!(check_version("waybill:partner/types").unwrap_err().contains("without a version"));
+        assert!(check_version("wasi:cli/environment@0.2.0").is_ok(), "it is reported later, as an import");
     }
 
     #[test]
-    fn only_the_exports_of_its_own_version_are_required() {
+    fn a_component_needs_the_optional_exports_too() {
         let exports = names(&[exports_of(World::Destination), &["declare", "check"]].concat());
-        let check = |version| check_exports(&exports, World::Destination, version);
-        assert_eq!(check(InterfaceVersion::V0_5_0), Ok(()));
-        assert!(check(InterfaceVersion::V0_6_0).unwrap_err().contains("does not export `sign`"));
+        assert!(check_exports(&exports, World::Destination).unwrap_err().contains("does not export `sign`"));
     }
 
     #[test]
@@ -368,13 +314,13 @@ mod tests {
         for (name, world, part) in [
             ("wasi:http/outgoing-handler@0.2.0", World::Builder, "WASI"),
             ("acme:tools/net@1.0.0", World::Builder, "may import only"),
-            ("waybill:partner/remote@0.1.0", World::Builder, "does not provide it"),
-            ("waybill:partner/entropy@0.1.0", World::Destination, "does not provide it"),
+            ("waybill:partner/remote@0.6.0", World::Builder, "does not provide it"),
+            ("waybill:partner/entropy@0.6.0", World::Destination, "does not provide it"),
         ] {
             let error = check_imports(&names(&[name]), world).unwrap_err();
             assert!(error.contains(name) && error.contains(part), "{error}");
         }
-        let fine = ["job", "waybill:partner/log@0.1.0", "wasi:cli/environment@0.2.9"];
+        let fine = ["job", "waybill:partner/log@0.6.0", "wasi:cli/environment@0.2.9"];
         assert!(check_imports(&names(&fine), World::Builder).is_ok());
     }
 }

@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use waybill_rules::job::facts::Sha256;
 
-pub(crate) struct Linked<World: ?Sized>(Mutex<HashMap<[u8; 32], Weak<World>>>);
+pub(crate) struct Linked<World>(Mutex<HashMap<[u8; 32], Weak<World>>>);
 
-impl<World: ?Sized> Linked<World> {
+impl<World> Linked<World> {
     pub fn new() -> Self {
         Self(Mutex::default())
     }

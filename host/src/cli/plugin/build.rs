@@ -5,7 +5,6 @@
 
 mod javascript;
 mod made;
-mod node;
 mod pins;
 mod python;
 mod reason;
@@ -23,7 +22,6 @@ use waybill_rules::job::facts::Sha256;
 
 use self::made::Made;
 use self::pins::Pins;
-use self::rust::Recipe;
 use self::steps::{BuildFault, Steps};
 use super::sources::{built_before, language_of, note_inputs};
 use super::template::Language;
@@ -117,17 +115,7 @@ impl Build {
                 built.push(Built { part, language, file, bytes, sha256, seconds: 0.0, unchanged: true });
                 continue;
             }
-            if self.locked
-                && matches!(language, Language::Rust)
-                && rust::may_have_earlier_pins(&directory)
-                && let Ok((file, one)) = build(&steps, &directory, part, language, Recipe::Earlier, &tools).await
-                && Pins::compare(&directory, std::iter::once((part, one.sha256)))?.all_match()
-            {
-                files.push((part, file, None));
-                built.push(one);
-                continue;
-            }
-            match build(&steps, &directory, part, language, Recipe::Current, &tools).await {
+            match build(&steps, &directory, part, language, &tools).await {
                 Ok((file, one)) => {
                     files.push((part, file, made.map(|made| (made, one.sha256))));
                     built.push(one);
@@ -214,7 +202,6 @@ async fn build(
     directory: &Path,
     part: World,
     language: Language,
-    recipe: Recipe,
     tools: &Path,
 ) -> Result<(tempfile::NamedTempFile, Built), BuildFault> {
     let began = tokio::time::Instant::now();
@@ -225,7 +212,7 @@ async fn build(
         .tempfile_in(directory)
         .with_context(|| format!("{} is not writable", directory.display()))?;
     let inputs = match language {
-        Language::Rust => rust::build(steps, directory, part, recipe, file.path()).await?,
+        Language::Rust => rust::build(steps, directory, part, file.path()).await?,
         Language::Javascript | Language::Typescript => {
             javascript::build(steps, directory, part, tools, file.path()).await?
         }

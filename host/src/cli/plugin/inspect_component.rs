@@ -50,7 +50,7 @@ fn examine(file: &Path) -> Result<(World, Component), String> {
         file: file.display().to_string(),
         bytes,
         sha256,
-        version: Some(found.version.name()),
+        version: Some(waybill_plugin::INTERFACE_VERSION),
         imports: found.imports,
     };
     Ok((found.world, component))

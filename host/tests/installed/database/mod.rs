@@ -6,7 +6,6 @@ pub mod recoveries;
 mod recovery_mode;
 mod released;
 mod released_host;
-mod released_plugins;
 mod restores;
 mod retention;
 mod setups;

@@ -106,11 +106,11 @@ async fn keys_are_accepted_or_refused_as_gnupg_does() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_builder_that_cannot_declare_runs_with_a_warning_and_sends_no_clear_text() -> anyhow::Result<()> {
+async fn a_builder_that_declares_nothing_runs_with_a_warning_and_sends_no_clear_text() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     seal(&acme);
     std::fs::copy(
-        waybill_tests::repository().join("target/plugins/earlier-builder.wasm"),
+        waybill_tests::repository().join("target/plugins/misbehaving-builder.wasm"),
         acme.path("partners/acme/builder.wasm"),
     )?;
     acme.edit("partners/acme/partner.toml", "builtin = \"csv\"", "");

@@ -213,7 +213,7 @@ fn passes(language: &str, part: &str) -> anyhow::Result<()> {
     assert!(!bundle.path().join("builder").exists());
     assert!(String::from_utf8(bundle.read("partner.toml")?)?.contains("partner = \"acme-2\""));
     if language == "rust" {
-        // Earlier releases put the library among the author's files. Such a copy is used as it is.
+        // A copy of the library among the author's own files is used as it is.
         std::fs::rename(bundle.path().join(".waybill/waybill-guest"), bundle.path().join("waybill-guest"))?;
         let manifest = format!("{part}/Cargo.toml");
         bundle.write(&manifest, &String::from_utf8(bundle.read(&manifest)?)?.replace(".waybill/", ""))?;
@@ -429,7 +429,7 @@ fn tools_that_are_too_old_are_reported_before_anything_is_installed() -> anyhow:
         (
             "javascript",
             &[("node", "echo v18.20.4"), ("npm", "echo 9.2.0")],
-            &["Node.js 18.20.4 cannot run", "oxc-minify requires ^20.19.0 || >=22.12.0", "node@26", "Debian 12"],
+            &["Node.js 18.20.4", "26 or later", "node@26", "Debian 12"],
         ),
         (
             "javascript",

@@ -4,8 +4,6 @@
 
 use waybill_tests::BundleDirectory;
 
-/// Earlier versions of `plugin new` wrote this as a part's requirements.
-const COMPILER: &str = include_str!("../../../../plugins/python/requirements.txt");
 /// The last one has native code, and works without it.
 const PACKAGES: &str = "xlsxwriter==3.2.9\ntzdata==2025.2\nmarkupsafe==3.0.3\n";
 
@@ -26,7 +24,7 @@ b'\x00ab\x00' ['left']
 pub fn add(bundle: &BundleDirectory) -> anyhow::Result<()> {
     let source = String::from_utf8(bundle.read("builder/builder.py")?)?;
     bundle.write("builder/builder.py", &(source + include_str!("python_library.py")))?;
-    bundle.write("builder/requirements.txt", &format!("{COMPILER}{PACKAGES}"))?;
+    bundle.write("builder/requirements.txt", PACKAGES)?;
     bundle.write("builder/data.txt", "packed")?;
     bundle.write("builder/.hidden.txt", "not packed")
 }

@@ -1,15 +1,11 @@
 // Reads CONTRL, the EDIFACT message that says whether an interchange and its messages passed the partner's checks.
 
-import type { Declaration, FileKind, Meaning } from 'waybill:partner/answers@0.4.0';
-import { type Finding, report, type Span, type Subject } from 'waybill:partner/findings@0.4.0';
+import type { FileKind, Meaning } from 'waybill:partner/answers@0.6.0';
+import { type Finding, report, type Subject } from 'waybill:partner/findings@0.6.0';
 import { type Segment, segments, unreadable } from './segments.ts';
 
-/** The host takes no more reasons for one finding. */
+/** The host shortens the reasons of a finding, so further ones would not be shown. */
 const MOST_REASONS = 8;
-
-export function declare(): Declaration[] {
-  return [];
-}
 
 /** The action codes. With 7, the partner accepts everything on the next level that it does not reject. */
 export function meanings(): Meaning[] {
@@ -24,12 +20,12 @@ export function readAnswer(): FileKind {
   const found: Finding[] = [];
   let kind: FileKind = 'other';
   /** Our interchange's control reference, once the current message has named it. */
-  let delivery: Span | undefined;
+  let delivery: string | undefined;
   const add = (segment: Segment, subject: Subject, action: number) => {
     if (found.length === 1000) report(found.splice(0));
     // The elements after the action code say what is wrong, and where.
     const reason = segment.text(action + 1) ? [segment.whole()] : [];
-    found.push({ delivery, subject, code: segment.word(action), reason, escaping: 'plain' });
+    found.push({ delivery, subject, code: segment.word(action), reason, place: { tag: 'byte', val: BigInt(segment.at) } });
   };
   for (const segment of ofContrlMessages()) {
     const { tag, at } = segment;

@@ -1,7 +1,7 @@
 // Splits an EDIFACT interchange into segments. Only a chunk of the file and one segment are in memory.
 
-import type { Failure, Span } from 'waybill:partner/findings@0.4.0';
-import { read } from 'waybill:partner/input@0.4.0';
+import type { Failure } from 'waybill:partner/findings@0.6.0';
+import { read } from 'waybill:partner/input@0.6.0';
 
 const CHUNK_BYTES = 1 << 15;
 /** No service segment comes near this length. */
@@ -21,6 +21,7 @@ export class Segment {
   constructor(
     readonly at: number,
     private readonly elements: string[],
+    private readonly separator: string,
     private readonly release: string | undefined,
   ) {
     this.tag = elements[0];
@@ -31,17 +32,20 @@ export class Segment {
   }
 
   /** The segment without its terminator. */
-  whole(): Span {
-    return { at: BigInt(this.at), length: this.elements.join(' ').length };
+  whole(): string {
+    return this.elements.join(this.separator);
   }
 
-  /** An element that the host compares, which it can do only if no character in it is released. */
-  word(index: number): Span {
+  /** An element that the host compares, without its release characters. */
+  word(index: number): string {
     const text = this.text(index);
-    const where = `element ${index} of the ${this.tag} at byte ${this.at}`;
-    if (text === '') throw unreadable(`${where} is empty`);
-    if (this.release && text.includes(this.release)) throw unreadable(`${where} has a release character`);
-    return { at: BigInt(this.at + this.elements.slice(0, index).join(' ').length + 1), length: text.length };
+    if (text === '') throw unreadable(`element ${index} of the ${this.tag} at byte ${this.at} is empty`);
+    let [word, released] = ['', false];
+    for (const character of text) {
+      released = !released && character === this.release;
+      if (!released) word += character;
+    }
+    return word;
   }
 }
 
@@ -66,7 +70,7 @@ export function* segments(): Generator<Segment> {
       elements.push(element);
       element = '';
       if (character === terminator) {
-        yield new Segment(start, elements, release);
+        yield new Segment(start, elements, separator, release);
         [start, elements] = [at, []];
       }
     }

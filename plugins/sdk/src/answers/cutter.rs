@@ -1,8 +1,9 @@
 //! Cuts the words that a finding points to out of the answer.
 
 use super::answer::Source;
-use super::decoding::{self, whole_number};
+use super::decoding;
 use super::spans::MOST_WORD_BYTES;
+use super::values::whole_number;
 use super::{
     About, Count, Escaping, Location, Notation, Place, Review, RowNumber, Span, Statement, Subject, TextFinding,
 };

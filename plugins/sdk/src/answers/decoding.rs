@@ -1,7 +1,8 @@
-//! Makes text of the bytes that a reader points to. The host compiles this file too, for readers of earlier versions.
+//! Makes text of the bytes that a reader points to.
 
 use std::borrow::Cow;
 
+use super::values::cleaned;
 use super::{Escaping, Notation};
 
 /// The characters of Windows-1252 from 0x80 to 0x9f. All its others are those of Unicode with the same number.
@@ -21,19 +22,6 @@ pub(super) fn text(bytes: &[u8], notation: Option<Notation>, escaping: Escaping)
         Escaping::DoubledQuotes if decoded.contains('"') => decoded.replace("\"\"", "\""),
         Escaping::Plain | Escaping::Xml | Escaping::DoubledQuotes => decoded.into_owned(),
     })
-}
-
-/// Tabs and line breaks become blanks. Other control characters are removed, and so are the blanks around the word.
-pub(crate) fn cleaned(mut word: String) -> String {
-    if word.contains(char::is_control) {
-        word = word.replace("\r\n", " ").replace(['\t', '\n', '\r'], " ").replace(char::is_control, "");
-    }
-    if word.trim().len() == word.len() { word } else { word.trim().to_owned() }
-}
-
-/// Some programs write every number as a float.
-pub(crate) fn whole_number(word: &str) -> Option<u32> {
-    word.strip_suffix(".0").unwrap_or(word).parse().ok()
 }
 
 fn legacy(byte: u8) -> char {

@@ -49,6 +49,7 @@ mod settings;
 mod spans;
 #[cfg(not(target_family = "wasm"))]
 pub(crate) mod testing;
+mod values;
 mod word;
 
 pub use self::answer::Answer;

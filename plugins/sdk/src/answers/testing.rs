@@ -3,10 +3,10 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use super::decoding::cleaned;
 use super::findings::Call;
 use super::reader::run;
 use super::spans::MOST_WORD_BYTES;
+use super::values::cleaned;
 use super::{
     About, Answer, AnswerReader, EntryKind, FileKind, Findings, Meaning, Review, Settings, Span, TextFinding, Verdict,
 };

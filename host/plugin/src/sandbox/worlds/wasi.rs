@@ -215,7 +215,7 @@ mod tests {
             ("wasi:http/outgoing-handler@0.2.9", false),
             ("wasi:cli/environment@0.3.0", false),
             ("wasi:cli@0.2.9", false),
-            ("waybill:partner/log@0.1.0", false),
+            ("waybill:partner/log@0.6.0", false),
         ] {
             assert_eq!(is_served(import), served, "{import}");
         }

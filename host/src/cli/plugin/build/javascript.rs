@@ -1,8 +1,7 @@
 //! JavaScript and TypeScript: installs the tools and the plugin's npm packages, and runs the scripts in the folder
 //! `javascript`, which check the types, bundle the plugin and hand it to `ComponentizeJS`.
 //!
-//! The tools are those of a lock file in the program, so that all plugins share one installation. Only a plugin whose own
-//! lock file names another version of the compiler is compiled with that one.
+//! The tools are those of a lock file in the program, so that all plugins share one installation.
 
 use std::path::{Path, PathBuf};
 
@@ -14,12 +13,12 @@ use waybill_bundle::World;
 
 use super::reason::JAVASCRIPT_WHOLE;
 use super::steps::{BuildFault, Steps, answers, end_of, limited, says};
-use super::{node, tools};
+use super::tools;
 use crate::cli::plugin::sources::is_typescript;
 
 /// The second way works with Debian 12's npm, whose own Node.js is too old for the tools.
 const INSTALL: &str = "install it from nodejs.org, or run `npm install --prefix ~/node node@26` and put ~/node/node_modules/node/bin first in PATH (Debian 12's own package is version 18)";
-const COMPILER: &str = "node_modules/@bytecodealliance/componentize-js";
+const OLDEST_NODE: u64 = 26;
 const LOCK: &str = include_str!("../../../../../plugins/javascript/package-lock.json");
 
 /// What the directory of a build starts with.
@@ -52,17 +51,13 @@ pub(super) async fn build(
     tools: &Path,
     into: &Path,
 ) -> Result<Vec<PathBuf>, BuildFault> {
-    let Some(version) = says("node", &["--version"]).await else {
-        return Err(anyhow::anyhow!("Node.js, which JavaScript plugins need, was not found: {INSTALL}").into());
-    };
+    check_node().await?;
     let sources = bundle.join(part.name());
     let work = tempfile::tempdir().context("a temporary directory cannot be created")?;
     for (name, text) in FILES {
         std::fs::write(work.path().join(name), text).context("a temporary file cannot be written")?;
     }
-    let ours = installed(steps, work.path(), &version, tools).await?;
-    let compiler =
-        if has_another_compiler(&sources)? { installed(steps, &sources, &version, tools).await? } else { ours.clone() };
+    let ours = installed(steps, work.path(), tools).await?;
     std::os::unix::fs::symlink(ours.join("node_modules"), work.path().join("node_modules"))
         .context("the tools cannot be linked into a temporary directory")?;
     install_packages(steps, &sources).await?;
@@ -73,7 +68,7 @@ pub(super) async fn build(
     let real = sources.canonicalize().with_context(|| format!("{} cannot be read", sources.display()))?;
     let request = serde_json::json!({
         "sources": real.to_string_lossy(), "wit": bundle.join("wit").to_string_lossy(), "part": part.name(),
-        "entry": entry, "tools": ours.to_string_lossy(), "compiler": compiler.join(COMPILER).to_string_lossy(),
+        "entry": entry, "tools": ours.to_string_lossy(),
         "marker": JAVASCRIPT_WHOLE, "into": into.to_string_lossy(),
     });
     let mut script = limited("node");
@@ -86,9 +81,8 @@ pub(super) async fn build(
 }
 
 /// The directory of the tools that the lock file in `folder` names.
-async fn installed(steps: &Steps, folder: &Path, node: &str, tools: &Path) -> Result<PathBuf, BuildFault> {
+async fn installed(steps: &Steps, folder: &Path, tools: &Path) -> Result<PathBuf, BuildFault> {
     let lock = folder.join("package-lock.json");
-    is_usable(node, &lock)?;
     if !answers("npm", &["--version"]).await {
         return Err(anyhow::anyhow!(
             "npm, which JavaScript plugins need, was not found: install it (it comes with Node.js from nodejs.org; on Debian, the package npm)"
@@ -113,9 +107,7 @@ async fn installed(steps: &Steps, folder: &Path, node: &str, tools: &Path) -> Re
 async fn install_packages(steps: &Steps, sources: &Path) -> Result<(), BuildFault> {
     let manifest = json(&sources.join("package.json"))?;
     let kinds = ["dependencies", "devDependencies", "optionalDependencies"];
-    let mut names = kinds.iter().filter_map(|kind| manifest.get(kind)?.as_object()).flat_map(serde_json::Map::keys);
-    // Earlier releases wrote the compiler into each plugin's package.json.
-    let has_packages = names.any(|name| !name.starts_with("@bytecodealliance/"));
+    let has_packages = kinds.iter().filter_map(|kind| manifest.get(kind)?.as_object()).any(|names| !names.is_empty());
     if !has_packages || ["pnpm-lock.yaml", "yarn.lock", "bun.lock"].iter().any(|lock| sources.join(lock).exists()) {
         return Ok(());
     }
@@ -135,16 +127,6 @@ fn npm(command: &str, directory: &Path) -> Command {
     npm
 }
 
-fn has_another_compiler(sources: &Path) -> Result<bool, BuildFault> {
-    let lock = sources.join("package-lock.json");
-    if !lock.is_file() {
-        return Ok(false);
-    }
-    let version = |lock: &Value| lock.get("packages")?.get(COMPILER)?.get("version").cloned();
-    let ours = serde_json::from_str(LOCK).context("the program's own lock file cannot be read")?;
-    Ok(version(&json(&lock)?).is_some_and(|theirs| Some(theirs) != version(&ours)))
-}
-
 fn json(path: &Path) -> Result<Value, BuildFault> {
     let text = std::fs::read(path)
         .and_then(waybill_rules::text::from_file)
@@ -155,19 +137,13 @@ fn json(path: &Path) -> Result<Value, BuildFault> {
     })
 }
 
-/// Refuses a Node.js with which the compiler of the lock file does not run.
-fn is_usable(version: &str, lock: &Path) -> Result<(), BuildFault> {
-    let text = std::fs::read_to_string(lock).with_context(|| format!("{} cannot be read", lock.display()))?;
+async fn check_node() -> anyhow::Result<()> {
+    let Some(version) = says("node", &["--version"]).await else {
+        anyhow::bail!("Node.js, which JavaScript plugins need, was not found: {INSTALL}");
+    };
     let version = version.trim_start_matches('v');
-    // A version that is not written as Node.js writes its own is left to npm.
-    let Ok(parsed) = version.parse::<Version>() else { return Ok(()) };
-    let unmet = node::unmet(&text, &parsed).map_err(|error| BuildFault::Sources {
-        what: format!("{} is not an npm lock file: run `npm install --package-lock-only` there", lock.display()),
-        said: error.to_string(),
-    })?;
-    if unmet.is_empty() {
-        return Ok(());
+    if version.parse::<Version>().is_ok_and(|version| version.major < OLDEST_NODE) {
+        anyhow::bail!("node is Node.js {version}, but {OLDEST_NODE} or later is needed: {INSTALL}");
     }
-    let asked: Vec<_> = unmet.iter().map(|(range, package)| format!("{package} requires {range}")).collect();
-    Err(anyhow::anyhow!("Node.js {version} cannot run the compiler ({}): {INSTALL}", asked.join("; ")).into())
+    Ok(())
 }

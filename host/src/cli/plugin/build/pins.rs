@@ -53,10 +53,6 @@ impl Pins {
         Ok(Self { renewed: text, ..pins })
     }
 
-    pub fn all_match(&self) -> bool {
-        self.changed.is_empty() && self.unpinned.is_empty()
-    }
-
     pub fn write(&self) -> anyhow::Result<()> {
         if self.changed.is_empty() {
             return Ok(());

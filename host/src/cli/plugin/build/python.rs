@@ -15,7 +15,7 @@ use semver::Version;
 use tokio::process::Command;
 use waybill_bundle::World;
 
-use self::requirements::{Requirements, local_paths, native_modules};
+use self::requirements::{local_paths, native_modules};
 use super::steps::{BuildFault, Steps, answers, end_of, limited, says};
 use super::tools;
 
@@ -47,22 +47,16 @@ pub(super) async fn build(
     let sources = bundle.join(part.name());
     let file = sources.join("requirements.txt");
     let text = std::fs::read(&file).and_then(waybill_rules::text::from_file);
-    let requirements = Requirements::parse(&text.with_context(|| format!("{} cannot be read", file.display()))?);
+    let text = text.with_context(|| format!("{} cannot be read", file.display()))?;
     let work = tempfile::tempdir().context("no temporary directory can be created")?;
-    let another_compiler = requirements.compiler.as_deref().filter(|pinned| !is_our_compiler(pinned));
-    let environment = compiler(steps, tools, work.path(), another_compiler).await?;
+    let environment = compiler(steps, tools, work.path()).await?;
     let python = environment.join("bin/python");
 
     let (packages, entry) = (work.path().join("packages"), work.path().join("entry"));
     for directory in [&packages, &entry] {
         std::fs::create_dir(directory).with_context(|| format!("{} cannot be created", directory.display()))?;
     }
-    if !requirements.others.is_empty() {
-        // The author's own file is better, because pip's messages name it and it may name files next to it.
-        let file = match requirements.compiler {
-            None => file,
-            Some(_) => written(work.path(), "requirements.txt", &requirements.others)?,
-        };
+    if text.lines().map(str::trim).any(|line| !line.is_empty() && !line.starts_with('#')) {
         let mut pip = Command::new(&python);
         pip.current_dir(&sources).args(PIP_INSTALL).args(["--no-compile", "--prefer-binary", "--target"]);
         pip.arg(&packages).arg("-r").arg(file);
@@ -98,16 +92,10 @@ pub(super) async fn build(
     if let Some(said) = steps.run(&format!("building the {} from Python", part.noun()), &mut componentize).await? {
         return Err(BuildFault::Sources { what: format!("{}/{0}.py does not build", part.name()), said });
     }
-    if another_compiler.is_none() {
-        let built = std::fs::read(into).with_context(|| format!("{} cannot be read", into.display()))?;
-        let corrected = leak::corrected(&built).context("the compiler's component has an unexpected form")?;
-        std::fs::write(into, corrected).with_context(|| format!("{} cannot be written", into.display()))?;
-    }
+    let built = std::fs::read(into).with_context(|| format!("{} cannot be read", into.display()))?;
+    let corrected = leak::corrected(&built).context("the compiler's component has an unexpected form")?;
+    std::fs::write(into, corrected).with_context(|| format!("{} cannot be written", into.display()))?;
     Ok(local_paths(&sources))
-}
-
-fn is_our_compiler(requirement: &str) -> bool {
-    Requirements::parse(COMPILER).compiler.as_deref() == Some(requirement)
 }
 
 async fn check_python() -> Result<(), BuildFault> {
@@ -132,9 +120,9 @@ async fn check_python() -> Result<(), BuildFault> {
     Ok(())
 }
 
-/// The virtual environment with the compiler. A version that the author has `pinned` replaces ours.
-async fn compiler(steps: &Steps, tools: &Path, work: &Path, pinned: Option<&str>) -> Result<PathBuf, BuildFault> {
-    let lock = written(work, "compiler.txt", pinned.unwrap_or(COMPILER))?;
+/// The virtual environment with the compiler.
+async fn compiler(steps: &Steps, tools: &Path, work: &Path) -> Result<PathBuf, BuildFault> {
+    let lock = written(work, "compiler.txt", COMPILER)?;
     let directory = tools::ready(tools, "python", &lock, async |directory| {
         let what = "installing the Python compiler (only once)";
         let environment = directory.join("venv");
@@ -147,11 +135,7 @@ async fn compiler(steps: &Steps, tools: &Path, work: &Path, pinned: Option<&str>
         pip.args(PIP_INSTALL).args(["--require-hashes", "-r"]).arg(&lock);
         match steps.run(what, &mut pip).await? {
             None => Ok(()),
-            Some(said) => {
-                let next =
-                    pinned.map_or("", |_| "\nTo use the tested version, remove componentize-py from requirements.txt.");
-                Err(anyhow::anyhow!("pip could not install componentize-py:\n{}{next}", end_of(&said)).into())
-            }
+            Some(said) => Err(anyhow::anyhow!("pip could not install componentize-py:\n{}", end_of(&said)).into()),
         }
     })
     .await?;

@@ -13,32 +13,10 @@ use self::compiler::{BARE, Compiler, WASI};
 use super::steps::{BuildFault, Steps};
 use crate::cli::plugin::sdk;
 
-/// How a plugin is built.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Recipe {
-    Current,
-    /// With this machine's paths and the bundle's present copy of the library, to match a pin of version 0.4.0 or earlier.
-    Earlier,
-}
-
-/// False if the bundle's lock file shows that this version of the program has built it.
-pub(super) fn may_have_earlier_pins(bundle: &Path) -> bool {
-    let ours = concat!("name = \"waybill-guest\"\nversion = \"", env!("CARGO_PKG_VERSION"), "\"");
-    !std::fs::read_to_string(bundle.join("Cargo.lock")).is_ok_and(|lock| lock.contains(ours))
-}
-
 /// Returns the sources that cargo has compiled, apart from those of published crates.
-pub(super) async fn build(
-    steps: &Steps,
-    bundle: &Path,
-    part: World,
-    recipe: Recipe,
-    into: &Path,
-) -> Result<Vec<PathBuf>, BuildFault> {
+pub(super) async fn build(steps: &Steps, bundle: &Path, part: World, into: &Path) -> Result<Vec<PathBuf>, BuildFault> {
     let sources = bundle.join(part.name());
-    if recipe == Recipe::Current {
-        sdk::refresh(bundle, &sources)?;
-    }
+    sdk::refresh(bundle, &sources)?;
     let Package { library, target } = Package::read(&sources)?;
     let compiler = Compiler::find(steps, &sources, target).await?;
     if target.is_none() && compiler.target() == BARE {
@@ -51,9 +29,7 @@ pub(super) async fn build(
     // other's interface.
     let mut cargo = compiler.cargo(&sources, "build");
     cargo.args(["--release", "--message-format", "json-render-diagnostics"]);
-    if recipe == Recipe::Current {
-        paths::remap(&mut cargo, compiler.rustc(), bundle, &sources).await;
-    }
+    paths::remap(&mut cargo, bundle, &sources).await;
     steps.begin(&format!("building the {} from Rust", part.noun()));
     let done = cargo.output().await.context("cargo cannot be run")?;
     let failed = format!("{}/ does not build", part.name());

@@ -7,7 +7,7 @@ use waybill_rules::answers::{
     AnswerResult, Finding, MOST_REASON_CHARACTERS, MOST_WORD_BYTES, RecordKind, Subject, means_warning,
 };
 
-use super::decoding::{cleaned, whole_number};
+use super::values::{cleaned, whole_number};
 use crate::sandbox::bindings::findings::{self as reported, Place, Review, Verdict};
 use crate::sandbox::meanings::{Meanings, result_of};
 

@@ -2,11 +2,9 @@
 
 mod checks;
 mod coverage;
-// The SDK for Rust plugins extracts values from an answer as `v0_5` does, and both must get the same text.
-#[path = "../../../../../../plugins/sdk/src/answers/decoding.rs"]
-mod decoding;
-mod pages;
-pub(crate) mod v0_5;
+// The tests of readers in Rust must clean a value as the host does.
+#[path = "../../../../../../plugins/sdk/src/answers/values.rs"]
+mod values;
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -16,12 +14,10 @@ use tokio::time::Instant;
 use waybill_rules::answers::mentions::ReportedWords;
 use waybill_rules::job::evidence::A_VALUE;
 use waybill_rules::job::remedy::Remedy;
-use waybill_spool::{SpoolError, SpoolFile};
+use waybill_spool::SpoolError;
 
 use self::checks::by_the_reader;
 use self::coverage::Coverage;
-use self::v0_5::Cutter;
-use self::v0_5::spans::{Escaping, Notation};
 use super::State;
 use crate::sandbox::bindings::findings::{self as reported, Host, Review};
 use crate::sandbox::bindings::types::Failure;
@@ -46,7 +42,6 @@ pub(crate) struct Reading {
     /// How many of those are records that the settings skip.
     skipped: u64,
     pub coverage: Coverage,
-    cutter: Cutter,
     /// `None` if the reader's texts are not redacted.
     recent: Option<VecDeque<u8>>,
 }
@@ -88,25 +83,24 @@ impl From<String> for Refusal {
 }
 
 /// What a function of the interface returns. The outer error is a trap.
-pub(crate) type Reply = wasmtime::Result<Result<(), Failure>>;
+type Reply = wasmtime::Result<Result<(), Failure>>;
 
 impl Reading {
     pub fn new(
-        file: SpoolFile,
+        bytes: u64,
         meanings: Arc<Meanings>,
         output: ReaderOutput,
         record: Arc<ReadingRecord>,
         is_redacted: bool,
     ) -> Self {
         Self {
-            bytes: file.bytes(),
+            bytes,
             meanings,
             output,
             record,
             count: 0,
             skipped: 0,
             coverage: Coverage::default(),
-            cutter: Cutter::new(file),
             recent: is_redacted.then(VecDeque::new),
         }
     }
@@ -238,9 +232,8 @@ impl State {
 #[cfg(test)]
 mod tests {
     use tokio::sync::mpsc::Receiver;
-    use waybill_rules::answers::{AnswerResult, Finding, Subject};
+    use waybill_rules::answers::{AnswerResult, Finding};
 
-    use super::v0_5::spans;
     use super::*;
     use crate::sandbox::reader_output::ConvertedText;
 
@@ -255,7 +248,7 @@ mod tests {
         let (mut state, (findings, receiver)) = (State::for_test(), tokio::sync::mpsc::channel(4));
         let output =
             ReaderOutput { findings, text: ConvertedText::new(spool.create(10).unwrap()), words: Arc::default() };
-        state.reading = Some(Reading::new(file.clone(), meanings, output, Arc::default(), true));
+        state.reading = Some(Reading::new(file.bytes(), meanings, output, Arc::default(), true));
         state.input = Some(file);
         (state, receiver)
     }
@@ -303,23 +296,5 @@ mod tests {
         assert_eq!(state.safe_text("line 1: Anna, Berta OK"), "line 1: (a value), (a value) OK");
         assert!(state.keep_text("Carlotta".into()).await.unwrap().is_err());
         assert_unreadable(&mut state, "raise most_mib").await;
-    }
-
-    #[tokio::test]
-    async fn a_reader_of_an_earlier_version_reports_values_as_spans() {
-        let pointing = |at, length| spans::Finding {
-            delivery: None,
-            subject: spans::Subject::Row(vec![spans::Span { at, length }]),
-            code: spans::Span { at: 0, length: 2 },
-            reason: Vec::new(),
-            escaping: spans::Escaping::Xml,
-        };
-        for (at, why) in [(u64::MAX, "outside the file"), (25, "a row at byte 25 is empty")] {
-            let (mut state, mut receiver) = reading().await;
-            v0_5::report(&mut state, vec![pointing(3, 7)]).await.unwrap().unwrap();
-            assert_eq!(receiver.try_recv().unwrap().remove(0).subject, Subject::Row(vec!["A&B".into()]));
-            assert!(v0_5::report(&mut state, vec![pointing(at, 1)]).await.unwrap().is_err());
-            assert_unreadable(&mut state, why).await;
-        }
     }
 }

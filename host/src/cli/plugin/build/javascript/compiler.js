@@ -10,15 +10,13 @@ import { corrected } from './bindings.js';
 /** Only the pages that a tool writes to take real memory. */
 const HEAP_BYTES = 512 << 20;
 
-export async function loadCompiler({ compiler, tools, wit, part }) {
-  const load = (file) => import(pathToFileURL(join(compiler, file)));
-  // These changes rely on the insides of the version that we have tested.
-  if (compiler.startsWith(tools)) {
-    reserveHeaps();
-    const { splicer } = await load('lib/spidermonkey-embedding-splicer.js');
-    keepBindings(splicer, { tools, wit, part });
-    correctBindings(splicer);
-  }
+export async function loadCompiler({ tools, wit, part }) {
+  const load = (file) => import(pathToFileURL(join(tools, 'node_modules/@bytecodealliance/componentize-js', file)));
+  // These changes rely on the insides of the version that the lock file names.
+  reserveHeaps();
+  const { splicer } = await load('lib/spidermonkey-embedding-splicer.js');
+  keepBindings(splicer, { tools, wit, part });
+  correctBindings(splicer);
   return (await load('src/componentize.js')).componentize;
 }
 

@@ -14,8 +14,8 @@ export async function writeTypes({ sources, wit, part, version }) {
   const shim = await import(generator.resolve('@bytecodealliance/preview2-shim/filesystem'));
   shim._setPreopens({ [wit]: wit });
   const files = await generateGuestTypes(wit, { worldName: part });
-  // `defaults.js` completes the receipt. Sources for earlier versions keep the types that they were written against.
-  if (part === 'destination' && !/^0\.[1-5]\./.test(version)) {
+  // `defaults.js` completes the receipt.
+  if (part === 'destination') {
     for (const [name, content] of Object.entries(files)) {
       files[name] = Buffer.from(content).toString().replace('): Receipt;', '): Partial<Receipt> | void;');
     }

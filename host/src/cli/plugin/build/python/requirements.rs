@@ -3,39 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-const COMPILER: &str = "componentize-py";
-
-/// A requirements file, without comments. Folders from earlier versions of `plugin new` pin the compiler in it.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Requirements {
-    pub compiler: Option<String>,
-    /// Packages and options of pip, one on each line.
-    pub others: String,
-}
-
-impl Requirements {
-    pub fn parse(text: &str) -> Self {
-        let mut parsed = Self::default();
-        let mut entry = String::new();
-        for line in text.lines().chain([""]) {
-            let line = if line.trim_start().starts_with('#') { "" } else { line.split(" #").next().unwrap_or(line) };
-            if let Some(continued) = line.strip_suffix('\\') {
-                entry += continued;
-                continue;
-            }
-            let whole = std::mem::take(&mut entry) + line;
-            let whole = whole.trim();
-            let name = whole.split(|letter: char| !letter.is_alphanumeric() && !"-_.".contains(letter)).next();
-            if name.is_some_and(|name| name.replace(['_', '.'], "-").eq_ignore_ascii_case(COMPILER)) {
-                parsed.compiler = Some(whole.to_owned());
-            } else if !whole.is_empty() {
-                parsed.others += &format!("{whole}\n");
-            }
-        }
-        parsed
-    }
-}
-
 /// The modules in `packages` that are native code, each with the name of its package.
 pub(super) fn native_modules(packages: &Path) -> std::io::Result<BTreeMap<String, String>> {
     let mut native = BTreeMap::new();
@@ -79,18 +46,4 @@ pub(super) fn local_paths(sources: &Path) -> Vec<PathBuf> {
         }
     }
     found
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_compiler_is_taken_out_with_its_digests_and_the_rest_is_kept() {
-        let text = "# ours \\\r\nComponentize_Py==1 \\\r\n  --hash=sha256:a\r\nxlsxwriter>=3 # why\r\n\r\ncomponentize-py-x @ file:x#y";
-        let Requirements { compiler, others } = Requirements::parse(text);
-        assert_eq!(compiler.as_deref(), Some("Componentize_Py==1   --hash=sha256:a"));
-        assert_eq!(others, "xlsxwriter>=3\ncomponentize-py-x @ file:x#y\n");
-        assert_eq!(Requirements::parse("# nothing\n"), Requirements::default());
-    }
 }

@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use tokio::process::Command;
 
 /// Adds to the author's own flags for rustc. Cargo takes those from only one place, so ours must go to the same one.
-pub(super) async fn remap(cargo: &mut Command, rustc: &str, bundle: &Path, sources: &Path) {
+pub(super) async fn remap(cargo: &mut Command, bundle: &Path, sources: &Path) {
     let home = variable("CARGO_HOME").or_else(|| Some(variable("HOME")? + "/.cargo")).map(|home| sources.join(home));
     let target = variable("CARGO_TARGET_DIR").map(|target| sources.join(target));
     let target = target.or_else(|| Some(bundle.canonicalize().ok()?.join("target")));
     let names = [
         home.clone().map(|home| (home, "/cargo".to_owned())),
         target.map(|target| (target, "/target".to_owned())),
-        standard_library(rustc, sources).await,
+        standard_library(sources).await,
     ];
     let ours = names.into_iter().flatten().map(|(path, name)| format!("--remap-path-prefix={}={name}", path.display()));
     let plain = || Some(variable("RUSTFLAGS")?.split_whitespace().collect::<Vec<_>>().join("\x1f"));
@@ -36,15 +36,15 @@ pub(super) async fn remap(cargo: &mut Command, rustc: &str, bundle: &Path, sourc
 }
 
 /// Where the standard library's sources are if they are installed, and what rustc calls them if they are not.
-async fn standard_library(rustc: &str, sources: &Path) -> Option<(PathBuf, String)> {
-    let root = printed(rustc, sources, "--print=sysroot").await?;
-    let version = printed(rustc, sources, "-vV").await?;
+async fn standard_library(sources: &Path) -> Option<(PathBuf, String)> {
+    let root = printed(sources, "--print=sysroot").await?;
+    let version = printed(sources, "-vV").await?;
     let commit = version.lines().find_map(|line| line.strip_prefix("commit-hash: "))?;
     Some((Path::new(root.trim()).join("lib/rustlib/src/rust"), format!("/rustc/{commit}")))
 }
 
-async fn printed(rustc: &str, sources: &Path, option: &str) -> Option<String> {
-    let done = Command::new(rustc).current_dir(sources).arg(option).kill_on_drop(true).output().await.ok()?;
+async fn printed(sources: &Path, option: &str) -> Option<String> {
+    let done = Command::new("rustc").current_dir(sources).arg(option).kill_on_drop(true).output().await.ok()?;
     String::from_utf8(done.stdout).ok()
 }
 
