@@ -51,26 +51,6 @@ async fn ops_01_two_concurrent_migrations_apply_each_step_once_and_report_what_t
     Ok(())
 }
 
-/// The last migration of the latest release. `CONTRIBUTING.md` says when to raise it.
-const RELEASED_SCHEMA: i64 = 128;
-/// Whether hosts of the latest release may keep running on the new schema.
-const IS_ROLLING_UPGRADE: bool = false;
-
-#[tokio::test]
-async fn unreleased_migrations_admit_released_hosts_exactly_if_the_upgrade_is_rolling() -> anyhow::Result<()> {
-    let db = SeededDatabase::new().await?;
-    let wrong: Vec<i64> = sqlx::query_scalar(
-        "SELECT version FROM _sqlx_migrations LEFT JOIN migration_compatibility USING (version)
-         WHERE version > $1 AND coalesce(oldest_schema <= $1, false) <> $2",
-    )
-    .bind(RELEASED_SCHEMA)
-    .bind(IS_ROLLING_UPGRADE)
-    .fetch_all(&mut db.login(Role::Reader).await?)
-    .await?;
-    assert!(wrong.is_empty(), "see \"Write a migration\" in CONTRIBUTING.md: {wrong:?}");
-    Ok(())
-}
-
 #[tokio::test]
 async fn ops_03_every_table_and_column_has_a_comment_for_operators() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;

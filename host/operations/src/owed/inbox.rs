@@ -83,8 +83,6 @@ const fn why_stopped(missing: &[HostRole]) -> &'static str {
     match missing {
         [HostRole::Worker] => "No running host has the worker role.",
         [HostRole::Upkeep] => "No running host has the upkeep role.",
-        // The API of an earlier version does not name the roles.
-        [] => "Waybill needs running hosts for both the worker and upkeep roles.",
         _ => "No running host has the worker role or the upkeep role.",
     }
 }

@@ -11,8 +11,8 @@ use crate::database::connection::Connection;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
-/// Computes the verdicts that are still pending. During an upgrade, a host of version 0.4.0 changes answers without
-/// computing them.
+/// Computes the verdicts that are still pending. A database can have some from a host of version 0.4.0, which changed
+/// answers without computing them.
 pub async fn judge_pending(pool: &Pool) -> Result<(), StoreError> {
     const ACT: &str = "judge_answers";
     let mut connection = pool.acquire(ACT).await?;

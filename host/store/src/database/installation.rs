@@ -1,4 +1,4 @@
-//! Checks that a database's schema is compatible with this program.
+//! Checks that a database's schema is the one that this program needs.
 
 use std::sync::LazyLock;
 
@@ -16,7 +16,7 @@ pub(super) static MIGRATIONS: LazyLock<Migrator> = LazyLock::new(|| {
     migrations
 });
 
-/// A database with this program's schema, or with a newer schema that is declared compatible with it.
+/// A database with this program's schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Installation {
     /// When it was first migrated, in microseconds. This is the same in every backup or copy, and differs between
@@ -33,7 +33,7 @@ pub enum SchemaError {
     #[error("this database has no Waybill schema; check its address, or run `waybill migrate`")]
     Missing,
     #[error(
-        "the database has schema {found:04}, and this program needs {needed:04}; stop all hosts of version 0.7.0 or earlier, back up the database, and then run `waybill migrate`"
+        "the database has schema {found:04}, and this program needs {needed:04}; stop all hosts, back up the database, and then run `waybill migrate`"
     )]
     Older { found: i64, needed: i64 },
     #[error(
@@ -63,19 +63,17 @@ pub fn needed_schema() -> i64 {
 pub async fn installation(pool: &Pool) -> Result<Installation, SchemaError> {
     let mut connection = pool.acquire(ACT).await?;
     let installation = read(&mut *connection).await?;
-    admit(&mut *connection, installation.schema).await?;
     check_definitions(&mut *connection).await?;
     Ok(installation)
 }
 
 /// Makes the checks of [`installation`] in an administrator's session.
 pub(crate) async fn check(connection: &mut PgConnection) -> Result<(), SchemaError> {
-    let schema = read(&mut *connection).await?.schema;
-    admit(&mut *connection, schema).await?;
+    read(&mut *connection).await?;
     check_definitions(connection).await
 }
 
-/// Fails unless the database has this program's functions, views and triggers, or those of a later schema.
+/// Fails unless the database has this program's functions, views and triggers.
 async fn check_definitions(connection: impl sqlx::PgExecutor<'_>) -> Result<(), SchemaError> {
     let applied = sqlx::query!(
         r#"-- store::applied_definitions
@@ -86,33 +84,13 @@ async fn check_definitions(connection: impl sqlx::PgExecutor<'_>) -> Result<(), 
     .map_err(|error| StoreError::sort(ACT, error))?;
     let needed = needed_schema();
     match applied.and_then(|applied| applied.schema.zip(applied.source_digest)) {
-        Some((schema, _)) if schema > needed => Ok(()),
         Some((schema, digest)) if schema == needed && digest == *SOURCE_DIGEST => Ok(()),
         Some((schema, _)) if schema == needed => Err(SchemaError::OtherBuild { schema }),
         _ => Err(SchemaError::Unfinished),
     }
 }
 
-/// Fails if the schema is newer than this program's, unless `migration_compatibility` says that this program can work
-/// with each of the later migrations.
-async fn admit(connection: impl sqlx::PgExecutor<'_>, found: i64) -> Result<(), SchemaError> {
-    let needed = needed_schema();
-    if found <= needed {
-        return Ok(());
-    }
-    let is_admitted = sqlx::query_scalar!(
-        r#"-- store::admit_program
-           SELECT NOT EXISTS (SELECT FROM _sqlx_migrations LEFT JOIN migration_compatibility USING (version)
-                              WHERE version > $1 AND (oldest_schema IS NULL OR oldest_schema > $1)) AS "is_admitted!""#,
-        needed
-    )
-    .fetch_one(connection)
-    .await
-    .map_err(|error| StoreError::sort(ACT, error))?;
-    if is_admitted { Ok(()) } else { Err(SchemaError::Newer { found, needed }) }
-}
-
-/// Fails if the schema is missing or too old.
+/// Fails if the schema is missing, or is not this program's.
 async fn read(connection: impl sqlx::PgExecutor<'_>) -> Result<Installation, SchemaError> {
     let row = sqlx::query!(
         r#"-- store::installation
@@ -131,6 +109,7 @@ async fn read(connection: impl sqlx::PgExecutor<'_>) -> Result<Installation, Sch
     match row.version.zip(row.id) {
         None => Err(SchemaError::Missing),
         Some((found, _)) if found < needed => Err(SchemaError::Older { found, needed }),
+        Some((found, _)) if found > needed => Err(SchemaError::Newer { found, needed }),
         Some((schema, id)) => Ok(Installation { id, schema, fsync: row.fsync }),
     }
 }

@@ -52,18 +52,15 @@ async fn a_host_stops_and_does_not_start_on_the_functions_of_another_build() -> 
 }
 
 #[tokio::test]
-async fn the_functions_of_a_later_release_are_used_and_never_replaced() -> anyhow::Result<()> {
+async fn the_functions_of_a_later_release_are_never_replaced() -> anyhow::Result<()> {
     let database = Database::fresh().await?;
     let installation = Installation::on(&database)?;
-    // This is what the `migrate` of a later release does in a rolling upgrade.
-    installation.ok(
-        "psql $DB -c \"INSERT INTO migration_compatibility SELECT 9001, max(version) FROM _sqlx_migrations;
-             INSERT INTO _sqlx_migrations VALUES (9001, 'later', now(), true, '', 0);
+    // This is what the `migrate` of a later release does.
+    installation.ok("psql $DB -c \"INSERT INTO _sqlx_migrations VALUES (9001, 'later', now(), true, '', 0);
              ALTER FUNCTION is_overtaken COST 7;
-             UPDATE applied_definitions SET schema = 9001, source_digest = 'later'\"",
-    );
+             UPDATE applied_definitions SET schema = 9001, source_digest = 'later'\"");
     let later = installation.schema("$DB");
-    installation.ok(&format!("{MIGRATE}; waybill tenant list")).says(0, &["already up to date"]);
+    installation.run(MIGRATE).says(1, &["schema 9001", "too new"]);
     assert!(installation.schema("$DB") == later);
     Ok(())
 }
