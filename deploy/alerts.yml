@@ -99,7 +99,7 @@ groups:
       - alert: WaybillDoctorNote
         expr: >-
           max by (job, namespace, check) (waybill_doctor_findings{
-            check=~"removed_schedules|schedule_warnings|calendar_ends|hosts_keep_secrets_apart|retries|claim_leases|needs_restart|signs_finished_files|unsigned_url_file|expiry_unknown|rows_to_follow|source_in_doubt|query_unchecked|deletions_unsent|several_finished_values"
+            check=~"removed_schedules|schedule_warnings|calendar_ends|hosts_keep_secrets_apart|retries|claim_leases|needs_restart|signs_finished_files|expiry_unknown|rows_to_follow|source_in_doubt|query_unchecked|deletions_unsent|several_finished_values"
           }) > 0
         for: 1d
         labels: { severity: info }

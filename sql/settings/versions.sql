@@ -99,6 +99,13 @@ BEGIN
     END IF;
     SELECT * INTO host_version FROM public.destination_versions
     WHERE destination_id = destination AND digest = host_digest;
+    -- A lower revision never turns off encryption or signing. To do that, one raises the number.
+    IF host_revision BETWEEN 1 AND active.revision - 1
+       AND NOT public.protection_of(host_version.description)
+           @> array_remove(public.protection_of(active.description), 'approval')
+    THEN
+        RETURN false;
+    END IF;
     -- If an edit added protection, only another edit can bring back an earlier version without it. This does not apply
     -- if the change came with replaced hosts, because there, starting hosts with the earlier files is how one rolls
     -- back.

@@ -101,13 +101,10 @@ async fn is_outdated(pool: &Pool, ServedDestination { bundle, .. }: &ServedDesti
 
 /// True if this host's bundle lacks encryption or signing that the active version has. Unlike the database's check,
 /// this also compares the encryption of single members of a set.
-///
-/// A bundle with a revision number is exempt, because released versions allow going back to an older revision in order
-/// to deliver with it.
 fn lacks_protection(ServedDestination { bundle, destination }: &ServedDestination, facts: &PolicyFacts) -> bool {
     // The database enforces approvals for every host.
     let own = Protection { approval: true, ..destination.protection(&bundle.manifest) };
-    !bundle.manifest.is_numbered() && !Protection::from_stored(&facts.rules).beyond(&own).is_empty()
+    !Protection::from_stored(&facts.rules).beyond(&own).is_empty()
 }
 
 /// The wait varies, so that this host does not get the wake-up before the right one every time.

@@ -321,12 +321,6 @@ impl Examination {
                  their destinations, or set `approval = true`.",
             ),
             check(
-                AttentionKind::UnsignedUrlFile,
-                self.hosts.iter().flat_map(|host| host.report.unsigned_url_files.clone()),
-                "Signatures do not protect the choice of the database. Copy the file to the same place on every host, \
-                 then change `url_file` and have the bundle signed again.",
-            ),
-            check(
                 AttentionKind::ExpiryUnknown,
                 expiries().filter(|one| one.at.is_none() && one.unusable.is_none()).map(|one| one.what.clone()),
                 "The host cannot determine when these credentials expire.",

@@ -56,7 +56,6 @@ pub(crate) struct Prepared {
     /// Warnings about the components that do not prevent serving them.
     pub warnings: Vec<String>,
     pub signed: Option<Signed>,
-    pub unsigned_url_files: Vec<String>,
     pub builder: Option<Arc<BuilderWorld>>,
     pub destination: Option<Arc<DestinationWorld>>,
     /// The plugin that signs requests, if `destination` is a built-in one.
@@ -120,11 +119,6 @@ impl Bundle {
     /// Who has signed it, and when. It is set only where signatures are required.
     pub fn signed(&self) -> Option<&Signed> {
         self.prepared.signed.as_ref()
-    }
-
-    /// A warning for each `url_file` that the signatures cannot protect.
-    pub fn unsigned_url_files(&self) -> &[String] {
-        &self.prepared.unsigned_url_files
     }
 
     #[expect(clippy::expect_used, reason = "the loader checks a bundle before it hands out any copy")]

@@ -261,22 +261,6 @@ impl SampleRunner<'_> {
         Ok(Check::good(NAME, format!("no crash and no new finding in {} shortened copies", lengths.len())))
     }
 
-    /// False for a record that matters only if the ledger has its row. The general readers show a return without its
-    /// amounts, so that their golden files stay valid.
-    fn shows(&self, finding: &mut Finding) -> bool {
-        match &finding.kind {
-            RecordKind::Entry(entry) if !entry.names_row() => false,
-            RecordKind::Entry(entry) if self.terms.warning().is_some() => {
-                let is_return = matches!(entry.kind, EntryKind::Returned | EntryKind::Doubtful);
-                if entry.kind == EntryKind::Returned {
-                    finding.kind = RecordKind::Statement;
-                }
-                is_return
-            }
-            kind => *kind != RecordKind::Skipped,
-        }
-    }
-
     /// True if these findings accept the rows that they do not name, and lack a refusal of the whole file.
     fn hides_a_refusal(&self, found: &[Finding], whole: &Read) -> bool {
         let refusals = |all: &[Finding]| {
@@ -314,7 +298,7 @@ impl SampleRunner<'_> {
             for one in found.iter_mut().filter(|_| may_learn) {
                 one.is_notice &= self.terms.notices.contains(&one.code.to_uppercase());
             }
-            found.retain_mut(|one| self.shows(one));
+            found.retain(is_shown);
             found
         };
         let text = ConvertedText::new(self.spool.create(self.terms.most_bytes())?);
@@ -398,4 +382,12 @@ fn statement(finding: &Finding) -> String {
     };
     let amount = entry.and_then(|entry| entry.original_amount.as_ref().or(entry.amount.as_ref()));
     format!("{subject}{of}{} {says}{code}", amount.map_or_default(|amount| format!(" for {amount}")))
+}
+
+/// False for a record that matters only if the ledger has its row.
+fn is_shown(finding: &Finding) -> bool {
+    match &finding.kind {
+        RecordKind::Entry(entry) => entry.names_row(),
+        kind => *kind != RecordKind::Skipped,
+    }
 }

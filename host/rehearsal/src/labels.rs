@@ -64,9 +64,9 @@ pub(super) async fn check(runner: &CaseRunner, bless: bool) -> Result<Vec<Check>
     }
     checks.truncate(1);
     for (query, rows) in &case.rows {
-        if let Some(row) = first_unlabeled(runner, &files, query).await? {
+        if let Some(row) = first_unlabeled(&files, query).await? {
             let row = row_in_words(Some(row), Some(rows), rows::row_key(&runner.directory, query)?.as_deref());
-            checks.push(unlabeled(runner, query, &row));
+            checks.push(unlabeled(query, &row));
         }
     }
     let path = case.requests.with_extension("labels");
@@ -95,11 +95,11 @@ pub(super) async fn first_unlabeled(
     Ok((0..rows).find(|row| !labeled.contains(row)))
 }
 
-pub(super) fn unlabeled(runner: &CaseRunner, query: &str, row: &str) -> Check {
+pub(super) fn unlabeled(query: &str, row: &str) -> Check {
     let says = format!(
         "{row} has no label, although other rows of the query {query:?} have one, so a host would not retry the rows that the partner refuses. Give each row a label. A plugin must number the rows from 0, and not start again in each batch"
     );
-    Check::about_a_row("labels", says, runner.case.requires_every_row)
+    Check::bad("labels", says)
 }
 
 /// The labels of a file by query, in the order of the rows.

@@ -139,12 +139,6 @@ fn select(directory: &Path, options: &Options) -> Result<Selection, RehearsalErr
     if cases.is_empty() && samples.is_empty() {
         return Err(RehearsalError::NoCases { directory: directory.to_owned() });
     }
-    // If one case sets `require_every_row`, it applies to all, so that the cases which an author adds to a new project
-    // follow the same rule as the first.
-    let requires_every_row = cases.iter().any(|case| case.requires_every_row);
-    for case in &mut cases {
-        case.requires_every_row = requires_every_row;
-    }
     let known: Vec<String> = cases.iter().map(|case| case.name.clone()).collect();
     if let Some(only) = &options.only {
         let known: Vec<&str> =

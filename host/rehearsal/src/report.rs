@@ -128,16 +128,6 @@ impl Check {
         Self::good("warning", says)
     }
 
-    /// Reports a row that a host would record wrongly. It is a failure only if the project requires every row, and
-    /// otherwise a warning.
-    pub(super) fn about_a_row(name: &'static str, says: String, is_required: bool) -> Self {
-        if is_required {
-            Self::bad(name, says)
-        } else {
-            Self::warning(format!("{says}. To make this a failure, add require_every_row = true to a case"))
-        }
-    }
-
     pub fn is_warning(&self) -> bool {
         self.name == "warning"
     }

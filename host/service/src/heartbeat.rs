@@ -100,7 +100,7 @@ impl Heartbeat {
         let report = HostReport {
             refused_protection: refused_protection.clone(),
             signers: signers.clone(),
-            unsigned_url_files: unsigned_url_files(&self.registry),
+            unsigned_url_files: Vec::new(),
             refused_bundles: refused.keys().cloned().collect(),
             refused_destinations: refused.clone(),
             clock_ahead_seconds: (waybill_telemetry::wall_clock() - theirs).as_seconds_f64(),
@@ -151,14 +151,6 @@ pub(crate) async fn wake_on_change<T>(mut facts: watch::Receiver<T>, heartbeat: 
     while facts.changed().await.is_ok() {
         heartbeat.notify_one();
     }
-}
-
-fn unsigned_url_files(registry: &Registry) -> Vec<String> {
-    let of_bundle = |bundle: Arc<Bundle>| {
-        let warnings = bundle.unsigned_url_files().iter();
-        warnings.map(|warning| format!("in bundle {}, {warning}", bundle.directory)).collect::<Vec<_>>()
-    };
-    registry.bundles().into_iter().flat_map(of_bundle).collect()
 }
 
 fn signs_finished_files(registry: &Registry, retired: &[Uuid]) -> Vec<String> {

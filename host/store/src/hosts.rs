@@ -93,7 +93,7 @@ pub struct HostReport {
     pub refused_protection: RefusedProtection,
     /// Who has signed the bundles that it serves. It is empty unless the host requires signatures.
     pub signers: Vec<Signer>,
-    /// One sentence for each `url_file` that the editors of a signed bundle can replace.
+    /// Always empty, because a signed bundle with such a `url_file` is refused.
     pub unsigned_url_files: Vec<String>,
     /// Where browsers reach its console; null if it has none.
     pub console_url: Option<String>,

@@ -4,7 +4,7 @@
 //! its digest, and so is a variable's name that does not look like one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde_json::Value;
 use waybill_rules::answers::AnswerRules;
@@ -78,10 +78,8 @@ pub struct DestinationVersion {
     pub file: String,
     /// Who has signed its bundle. It is set only where signatures are required.
     pub signed: Option<Signed>,
-    /// The key and the value of each path that decides where files go, or which server is trusted.
+    /// The key and the value of each path that decides where files go, which server is trusted, or which database is read.
     pub(crate) trust_files: Vec<(String, String)>,
-    /// The files from which its queries read the addresses of their databases.
-    pub(crate) url_files: Vec<PathBuf>,
     /// Where the operator has written each setting, so that an error that a plugin finds can name its line.
     pub(crate) setting_offsets: BTreeMap<String, usize>,
 }
@@ -164,16 +162,12 @@ fn trust_files(entry: &Value) -> Vec<(String, String)> {
     let keys = ["/ca_file", "/known_hosts_file", "/jump/known_hosts_file", "/path"].into_iter();
     let own = keys.filter_map(|at| Some((at.rsplit('/').next()?, entry.pointer(at)?.as_str()?)));
     let queries = entry.get("queries").and_then(Value::as_object).into_iter().flatten();
+    let url_files = queries.clone().filter_map(|(_, query)| Some(("url_file", query.get("url_file")?.as_str()?)));
     let parameters =
         queries.filter_map(|(_, query)| query.get("url")?.as_str()).flat_map(|url| url.split(['?', '&', ' ']));
     let of_sources = parameters.filter_map(|one| one.split_once('='));
     let of_sources = of_sources.filter(|(key, file)| ["sslrootcert", "ssl-ca"].contains(key) && *file != "system");
-    own.chain(of_sources).map(|(key, file)| (key.to_owned(), file.to_owned())).collect()
-}
-
-fn url_files(entry: &Value) -> Vec<PathBuf> {
-    let queries = entry.get("queries").and_then(Value::as_object).into_iter().flatten();
-    queries.filter_map(|(_, query)| query.get("url_file")?.as_str()).map(PathBuf::from).collect()
+    own.chain(of_sources).chain(url_files).map(|(key, file)| (key.to_owned(), file.to_owned())).collect()
 }
 
 const SIGNER: &str = " signer:";
@@ -270,7 +264,6 @@ impl DestinationVersion {
             reader_digest,
             rows,
             trust_files: trust_files(&entry),
-            url_files: url_files(&entry),
             serial_digits: super::counting::serial_digits(manifest, settings),
             ..Self::default()
         })

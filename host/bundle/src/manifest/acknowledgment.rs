@@ -3,7 +3,6 @@
 
 use waybill_rules::dated_folders::varies_twice;
 use waybill_rules::job::answers::name_identifies_the_key;
-use waybill_rules::job::contract::Acknowledgment;
 use waybill_rules::job::expression::{compile, why_unusable};
 use waybill_rules::job::names::{NamePattern, Parts};
 
@@ -18,20 +17,6 @@ const GROUPS: [&str; 8] = ["key", "attempt", "sha256", "name", "stem", "serial",
 const MOST_REMOVAL_SECONDS: u64 = 365 * 86_400;
 
 impl Manifest {
-    /// Warns of each name of an acknowledgment that no host can look for. Released bundles with such names still load.
-    pub fn unreadable_acknowledgments(&self) -> Vec<String> {
-        let names = self.contract.acknowledgment.iter().flat_map(Acknowledgment::names);
-        let parts = Parts { key: "key", attempt: "attempt", final_name: "file" };
-        let unreadable = names.filter(|(_, name)| varies_twice(&name.folder(parts).to_string()));
-        let warning = |(key, name)| {
-            format!(
-                "no acknowledgment that matches `{key}` ({name}) can be found, so a refusal would go unseen; only one \
-                 level of its folder may have a `*`"
-            )
-        };
-        unreadable.map(warning).collect()
-    }
-
     pub(super) fn check_trigger_receipts(&self, document: &Document<'_>) -> Result<(), DocumentError> {
         for (index, file) in self.contract.auxiliary.iter().enumerate() {
             let Some(within) = file.removed_within() else { continue };
@@ -60,6 +45,16 @@ impl Manifest {
                 return fault(
                     key,
                     format!("the acknowledgment's name {name} could be a file that the host sends; make them differ"),
+                );
+            }
+            let parts = Parts { key: "key", attempt: "attempt", final_name: "file" };
+            if varies_twice(&name.folder(parts).to_string()) {
+                return fault(
+                    key,
+                    format!(
+                        "no acknowledgment that matches {name} can be found, so a refusal would go unseen; only one \
+                         level of its folder may have a `*`"
+                    ),
                 );
             }
             let others = names.iter().take(index);

@@ -193,7 +193,7 @@ fn compare(bundle: &Path, list: &FileList, reads: &Reads) -> Result<(), String> 
     Ok(())
 }
 
-/// The files that say which server to trust, and a directory that receives files, are opened for each delivery, long after
+/// The files that say which server to trust or which database to read, and a directory that receives files, are opened for each delivery, long after
 /// the signatures were verified. So they must be out of the reach of whoever can edit a bundle.
 pub fn check_trust_files<'a>(
     bundle: &Path,
@@ -207,23 +207,6 @@ pub fn check_trust_files<'a>(
              the partners directory, and give its full path"
         )),
     }
-}
-
-/// Warns of each `url_file` that the editors of bundles can replace. Released versions wrote such files, so they still load.
-pub fn unsigned_url_files<'a>(
-    bundle: &Path,
-    destinations: impl IntoIterator<Item = &'a DestinationVersion>,
-) -> Vec<String> {
-    let files: BTreeSet<_> = destinations.into_iter().flat_map(|one| &one.url_files).collect();
-    let within = files.into_iter().filter(|file| is_within(&bundle.join(file), &bundle.join("..")));
-    let warning = |file: &PathBuf| {
-        format!(
-            "`url_file` names {}, which is not signed, so whoever can edit the bundle can have another database's rows \
-             sent; move it out of the partners directory, and give its full path",
-            file.display()
-        )
-    };
-    within.map(warning).collect()
 }
 
 /// True if the path leads through the directory as it is written, or ends there once its links are followed.

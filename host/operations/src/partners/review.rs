@@ -49,10 +49,6 @@ impl BundleCopy {
         &self.faults
     }
 
-    pub fn warnings(&self) -> Vec<String> {
-        signatures::unsigned_url_files(&self.directory, self.examined.destinations.iter().map(Destination::version))
-    }
-
     pub fn partner(&self) -> Option<&str> {
         self.examined.manifest.as_ref().map(|manifest| manifest.partner.as_str())
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use waybill_bundle::signatures::{self, SignaturePolicy, Signed};
+use waybill_bundle::signatures::{SignaturePolicy, Signed};
 use waybill_bundle::{
     BundleFacts, BundleFault, ComponentBytes, DatabaseFacts, DestinationList, DestinationTexts, Limits, MANIFEST_FILE,
     Manifest, Part, files, parse_destinations, parse_with_files, read_component, read_text,
@@ -21,9 +21,8 @@ pub(super) struct BundleFiles {
     /// The members' builders, except the bundle's own.
     pub others: Vec<ComponentBytes>,
     pub list: DestinationList,
-    /// These two are set only where signatures are required.
+    /// It is set only where signatures are required.
     pub signed: Option<Signed>,
-    pub unsigned_url_files: Vec<String>,
 }
 
 impl BundleFiles {
@@ -70,19 +69,7 @@ impl BundleFiles {
             return Err(first.fault.clone());
         }
 
-        let (signed, unsigned_url_files) = (None, Vec::new());
-        Ok(Self {
-            text,
-            manifest,
-            destinations_text,
-            builder,
-            destination,
-            readers,
-            others,
-            list,
-            signed,
-            unsigned_url_files,
-        })
+        Ok(Self { text, manifest, destinations_text, builder, destination, readers, others, list, signed: None })
     }
 
     /// Returns what `read` returns, if enough people have signed the very bytes that it has read.
@@ -94,8 +81,7 @@ impl BundleFiles {
         let (bundle, reads) = files::recording(read);
         let mut bundle = bundle?;
         let versions = bundle.list.entries.iter().map(|entry| &entry.version);
-        let signed = policy.verify(directory, &reads, versions.clone(), waybill_telemetry::wall_clock())?;
-        bundle.unsigned_url_files = signatures::unsigned_url_files(directory, versions);
+        let signed = policy.verify(directory, &reads, versions, waybill_telemetry::wall_clock())?;
         for entry in &mut bundle.list.entries {
             entry.version.record_signers(&signed);
         }

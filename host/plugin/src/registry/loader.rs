@@ -242,21 +242,11 @@ fn load_bundle(
     let name = directory.file_name().and_then(|name| name.to_str()).ok_or(BundleFault::DirectoryName)?;
     let read = || BundleFiles::read(directory, shared.most.as_ref(), database.as_deref(), with_destinations);
     // No component is compiled or run before this point, so a component without the required signatures never runs.
-    let BundleFiles {
-        text,
-        manifest,
-        destinations_text,
-        builder,
-        destination,
-        readers,
-        others,
-        list,
-        signed,
-        unsigned_url_files,
-    } = match signatures {
-        Some(policy) => BundleFiles::verified(directory, policy, read)?,
-        None => read()?,
-    };
+    let BundleFiles { text, manifest, destinations_text, builder, destination, readers, others, list, signed } =
+        match signatures {
+            Some(policy) => BundleFiles::verified(directory, policy, read)?,
+            None => read()?,
+        };
     let DestinationList { entries, refused } = list;
     let warnings = Vec::from_iter(destinations_text.as_ref().and_then(|texts| texts.warning.clone()));
     let link_builder = |read: ComponentBytes| {
@@ -297,7 +287,6 @@ fn load_bundle(
             declarations: Declarations::default(),
             warnings,
             signed,
-            unsigned_url_files,
             builder,
             destination,
             signer,

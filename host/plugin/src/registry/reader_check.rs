@@ -65,8 +65,6 @@ async fn check_one(bundle: &mut Bundle, index: usize, texts: &DocumentTexts) -> 
     })?;
     let meanings = Meanings::join(of_reader, &terms.meanings).map_err(|what| texts.answers_fault(index, &[], what))?;
     let meanings = meanings.with_terms(terms);
-    let warning = terms.warning();
-    bundle.prepared_mut().warnings.extend(warning);
     if declared.is_none() {
         bundle
             .prepared_mut()

@@ -172,8 +172,7 @@ impl Bundle {
                      (in Rust, `settings`)"
                 )
             })
-            .chain(self.prepared.warnings.iter().chain(self.unsigned_url_files()).cloned())
-            .chain(manifest.unreadable_acknowledgments())
+            .chain(self.prepared.warnings.iter().cloned())
             .chain(self.destinations.iter().filter_map(|one| check_name(self, one).ok()?).collect::<BTreeSet<_>>())
             .collect()
     }

@@ -134,15 +134,13 @@ async fn compare_requests(
         );
         return Ok(Check::warning(says));
     }
-    // A file that was saved by 0.5.0 or earlier has no status request.
     let saved = std::fs::read(path).unwrap_or_default();
-    let with_status = bless || String::from_utf8_lossy(&saved).contains(transcript::STATUS);
     let mut runs = [String::new(), String::new()];
     for text in &mut runs {
         let (partner, attempt) = (partner(runner, terms, file, plain.clone()).await?, Uuid::new_v4());
         deliver(runner, file, &partner, attempt).await?;
         let log = partner.log();
-        let status = log.status.clone().filter(|_| with_status).map(|request| (transcript::STATUS.to_owned(), request));
+        let status = log.status.clone().map(|request| (transcript::STATUS.to_owned(), request));
         let requests: Vec<_> = log.requests.iter().cloned().chain(status).collect();
         *text = transcript::of(&requests, &partner.file, file.file.sha256(), &attempt.to_string());
     }

@@ -10,7 +10,6 @@
 //! serial = 17                             # its serial number; 1 by default
 //! time_zone = "Europe/Berlin"             # the destination's
 //! repeatable = true                       # false: no two builds are the same, even before the host encrypts them
-//! require_every_row = true                # a row that does not reach the file fails each case of the bundle
 //! compute_seconds = 10                    # a call that computes for longer is taken for an endless loop
 //! last = "golden/last-week.csv"           # the previous delivery, still there under the same name
 //!
@@ -88,8 +87,6 @@ pub(super) struct Case {
     /// The file to deliver, where the bundle has no builder.
     pub file: Option<Arc<[u8]>>,
     pub repeatable: bool,
-    /// A row without a place or a label in the file is a failure, and not only a warning.
-    pub requires_every_row: bool,
     /// How long one call of a plugin may compute.
     pub compute_limit: Option<Duration>,
     /// The job's serial number, and its file once that is in the spool.
@@ -224,8 +221,9 @@ struct Written {
     file: Option<Spanned<String>>,
     #[serde(default = "yes")]
     repeatable: bool,
-    #[serde(default)]
-    require_every_row: bool,
+    /// Every row is always required. The key is accepted because the cases of existing projects have it.
+    #[serde(default, rename = "require_every_row")]
+    _require_every_row: bool,
     compute_seconds: Option<NonZeroU32>,
     #[serde(default)]
     scope: BTreeMap<String, Spanned<toml::Value>>,
@@ -389,7 +387,6 @@ fn read(tests: &Path, path: &Path) -> Result<Case, CaseFault> {
         golden,
         file: ready.map(Arc::from),
         repeatable: written.repeatable,
-        requires_every_row: written.require_every_row,
         compute_limit: written.compute_seconds.map(|seconds| Duration::from_secs(seconds.get().into())),
         inputs: waybill_plugin::JobInputs::numbered(Some(written.serial.unwrap_or(1).into())),
         time_zone: written.time_zone,

@@ -122,7 +122,6 @@ kinds! {
     ClaimLeases = "claim_leases",
     NeedsRestart = "needs_restart",
     SignsFinishedFiles = "signs_finished_files",
-    UnsignedUrlFile = "unsigned_url_file",
     ExpiryUnknown = "expiry_unknown",
 }
 

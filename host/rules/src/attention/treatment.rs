@@ -142,7 +142,6 @@ impl AttentionKind {
             | Self::ClaimLeases
             | Self::NeedsRestart
             | Self::SignsFinishedFiles
-            | Self::UnsignedUrlFile
             | Self::ExpiryUnknown => (Check, Isolated, UpToAYear, Never),
         };
         Treatment { source, impact, snooze, announcement }

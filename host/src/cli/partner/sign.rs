@@ -49,9 +49,9 @@ impl Sign {
         let newest = Newest::read(backend, bundle.partner().unwrap_or_default()).await;
         let Baseline { copy, sentence: comparison } =
             Baseline::choose(&directory, self.in_force.as_deref(), &newest, config)?;
-        let (changes, warnings) = (bundle.changes(copy.as_ref()), bundle.warnings());
-        output.say(&changes_in_words(&comparison, &changes, &warnings))?;
-        let shown = json!({ "comparison": comparison, "changes": changes, "warnings": warnings });
+        let changes = bundle.changes(copy.as_ref());
+        output.say(&changes_in_words(&comparison, &changes))?;
+        let shown = json!({ "comparison": comparison, "changes": changes, "warnings": [] });
         let Some(key) = self.key.as_deref().filter(|_| !self.dry_run) else {
             output.outcome("DryRun", "nothing was signed.", shown)?;
             return Ok(Ended::Done);
@@ -73,7 +73,7 @@ impl Sign {
         let (is_accepted, remark) = standing(&directory, newest.copy(), config)?;
         let sentence = format!("the signature is in {name}. Deploy it and {LIST_FILE} with the bundle.{remark}");
         let document = json!({
-            "file": name, "comparison": comparison, "changes": changes, "warnings": warnings, "accepted": is_accepted,
+            "file": name, "comparison": comparison, "changes": changes, "warnings": [], "accepted": is_accepted,
         });
         output.outcome("Signed", &sentence, document)?;
         Ok(Ended::Done)
@@ -87,11 +87,10 @@ fn bundle_directory(typed: &Path, config: &Config) -> Result<PathBuf, UsageError
     })
 }
 
-fn changes_in_words(comparison: &str, changes: &[Change], warnings: &[String]) -> String {
+fn changes_in_words(comparison: &str, changes: &[Change]) -> String {
     let mut blocks = vec![comparison.to_owned()];
     blocks.extend(changes.iter().map(|one| format!("{}\n  {}", one.file, one.diff.join("\n  "))));
     blocks.extend(changes.is_empty().then(|| "The two have the same files.".to_owned()));
-    blocks.extend(warnings.iter().map(|warning| format!("Warning: {warning}.")));
     blocks.join("\n\n") + "\n"
 }
 

@@ -46,7 +46,6 @@ DIR contains partner.toml, the components that it names, and one file tests/NAME
   calendar.days_off = [\"12-25\"]
   calendar.weekend = [\"saturday\", \"sunday\"]
   repeatable = true                        # false if two builds differ, for example by encryption
-  require_every_row = true                 # in any case: a row that is not in the file fails instead of warning
   compute_seconds = 10                     # a call that computes for longer is treated as an endless loop
   file = \"files/contacts.csv\"              # only for a bundle without a builder: the file to deliver
 

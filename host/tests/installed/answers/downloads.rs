@@ -167,7 +167,7 @@ async fn answers_and_acknowledgments_are_found_in_dated_folders_without_listing_
     acme.until("waybill doctor", "unclear_answer").await?.says(4, &[&format!("out/{today}/error")]);
 
     acme.edit(MANIFEST, "out/*/error", "out/*/*/error");
-    acme.run("waybill plugin inspect partners/acme").says(0, &["a refusal would go unseen"]);
+    acme.run("waybill plugin inspect partners/acme").says(4, &["a refusal would go unseen"]);
     Ok(())
 }
 

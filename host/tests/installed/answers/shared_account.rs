@@ -1,22 +1,11 @@
 //! A bank's statements also contain entries that are not about our files. Only a proven return is applied, and no return is
 //! ignored.
 
+use waybill_tests::SftpPartner;
 use waybill_tests::sftp_partner::KEEPS;
-use waybill_tests::{SftpPartner, repository};
 
 use super::returns::{ach_return, bank, entries};
 use super::{MANIFEST, answer, revise};
-use crate::rows::state;
-
-/// Replaces the reader of returns with the one that the example had in 0.4.0.
-fn use_released_reader(acme: &SftpPartner, example: &str) -> anyhow::Result<()> {
-    let reader = std::fs::read_to_string(repository().join(format!("tests/released/readers-0.4.0/{example}.toml")))?;
-    let reader = reader.replace("returns/", "out/return").replace("= 900", "= 1");
-    Ok(std::fs::write(
-        acme.path(MANIFEST),
-        [acme.read(MANIFEST)?.rsplit_once("[[answers]]").unwrap().0, &reader].concat(),
-    )?)
-}
 
 /// Each entry has its direction, family, sub-family and amount, and then any id and details.
 pub(super) fn notification(entries: &[&str]) -> String {
@@ -74,28 +63,26 @@ async fn in_a_banks_ordinary_statement_only_a_possible_return_of_our_payment_nee
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_sepa_settings_of_an_earlier_release_neither_invent_nor_miss_a_return() -> anyhow::Result<()> {
+async fn a_general_reader_with_the_settings_for_a_banks_returns_is_refused() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
-    bank(&acme, "sepa", "pain.001.xml.j2", "once")?;
-    use_released_reader(&acme, "sepa")?;
-    let _host = acme.host().await?;
-    acme.delivered("first").await?;
-    let without_details = answer(&acme, "return-1.xml", notification(&["CRDT ICDT RRTN 20"])).await?;
-    let open = acme.count("answers WHERE needs_person");
-    answer(&acme, "return-2.xml", notification(&[RETURNED_DEBIT])).await?;
-    assert_eq!((open, state(&acme, "first").as_str()), (1, "delivered"));
-    acme.run(&format!("waybill answer tie {without_details} --job first --reason guess")).says(4, &["--refused KEY"]);
-    acme.run("waybill config check").says(0, &["builtin = \"camt054\""]);
+    let manifest = acme.read(MANIFEST)?;
+    for (general, records, reader) in
+        [("xml", "Document/*/*/Ntry/NtryDtls/TxDtls", "camt054"), ("fixed-width", "799", "nacha")]
+    {
+        let answers = format!(
+            "[answers]\nbuiltin = '{general}'\nname = 'out/*'\nperiod_seconds = 60\noptions.refused_records = '{records}'"
+        );
+        std::fs::write(acme.path(MANIFEST), format!("{manifest}\n{answers}"))?;
+        acme.run("waybill config check").says(4, &["other people's", &format!("builtin = \"{reader}\"")]);
+    }
     Ok(())
 }
 
 /// The bank replaces our trace numbers with its own.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_ach_settings_of_an_earlier_release_are_safe_and_the_built_in_reader_handles_new_trace_numbers()
--> anyhow::Result<()> {
+async fn a_return_with_the_banks_own_trace_number_is_matched_unless_it_fits_two_payments() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
     bank(&acme, "nacha", "ach.txt.j2", "once")?;
-    use_released_reader(&acme, "nacha")?;
     let _host = acme.host().await?;
     acme.delivered("first").await?;
     let is_returned = |id| acme.ok(&format!("waybill row find {id}")).stdout.contains("returned it");
@@ -109,15 +96,9 @@ async fn the_ach_settings_of_an_earlier_release_are_safe_and_the_built_in_reader
     let mut mixed = lines(ach_return(2));
     mixed.insert(2, lines(ach_return(900).replace("R-1001", "      "))[2..4].concat());
     answer(&acme, "return-mixed", mixed.concat()).await?;
-    let own_trace = answer(&acme, "return-1", ach_return(701)).await?;
-    let is_shown = acme.ok(&format!("waybill answer show {own_trace}")).stdout.contains("091000010000701, R-1001");
-    assert_eq!((open, is_returned("R-1002"), is_shown, is_returned("R-1001")), (1, true, true, false));
+    answer(&acme, "return-1", ach_return(701)).await?;
+    assert_eq!((open, is_returned("R-1002"), is_returned("R-1001")), (1, true, true));
 
-    let manifest = acme.read(MANIFEST)?;
-    let built_in =
-        "= 'nacha'\nperiod_seconds = 600\nevery_seconds = 1\nrows_by = 'label'\noptions.company_id = '1234567890'";
-    revise(&acme, manifest.rsplit_once("builtin ").unwrap().1, built_in).await?;
-    acme.ok(&format!("waybill answer dismiss {own_trace} --reason compared"));
     acme.ok("waybill job retry first --reason corrected");
     acme.delivered("second").await?;
     let id = answer(&acme, "return-2", ach_return(702)).await?;

@@ -3,7 +3,7 @@
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{Process, SftpPartner};
 
-use crate::files::openpgp::gpg;
+use crate::files::openpgp::{gpg, seal};
 use crate::schedules::periods::{BY_PERIOD, DESTINATIONS, OFTEN, assert_one_chain, files, more_files};
 
 const DIFFERS: &str = "differs from the active";
@@ -234,4 +234,25 @@ async fn the_audit_says_what_changed_in_a_bundle_and_has_no_secret() -> anyhow::
     );
     assert!(!(audit.said + &host.log() + &acme.ok("pg_dump $DB").stdout).contains("hunter2"));
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_lower_revision_sends_no_clear_text_after_all_hosts_were_replaced() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.ok("sed -i '1i revision = 1' partners/acme/partner.toml; cp -r partners old");
+    outdated_host(&acme).await?.stop();
+    seal(&acme);
+    acme.edit("partners/acme/partner.toml", "revision = 1", "revision = 2");
+    acme.host().await?.stop();
+
+    let outdated = outdated_host(&acme).await?;
+    let job = acme.create("a");
+    acme.tells(&job, "need encryption and signing, which no running host provides").await?;
+    assert_eq!(acme.publishes("a"), 0);
+
+    // A higher revision turns the protection off on purpose.
+    outdated.stop();
+    acme.edit("old/acme/partner.toml", "revision = 1", "revision = 3");
+    let _host = outdated_host(&acme).await?;
+    acme.becomes(&job, "Completed").await
 }

@@ -169,17 +169,18 @@ async fn a_late_host_stops_even_after_a_restore_and_a_rollback_needs_new_signatu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn signers_see_one_deleted_line_under_its_destination_and_a_warning_about_an_unsigned_address()
+async fn signers_see_one_deleted_line_under_its_destination_and_cannot_sign_a_bundle_with_an_unprotected_address()
 -> anyhow::Result<()> {
     let acme = requiring_signatures().await?;
     acme.ok("cd partners/acme; echo $DB >database-url; $PROGRAMS/chmod 600 database-url
              sed -i \"s/^url.*/url_file = 'database-url'/; s/^scope = .*/&\\napproval = true/\" destinations.toml; mv destinations.toml ../../one
              for n in {10..39}; do sed \"s/^id = .*/id = '00000000-0000-4000-8000-0000000000$n'/; s/^name = .*/name = 'branch-$n'/\" ../../one; done >destinations.toml");
-    let warning = "`url_file` names database-url, which is not signed";
-    sign(&acme, "ada bob").says(0, &[warning]);
-    acme.run("waybill config check").says(0, &[warning]);
+    let refusal = "`url_file` names database-url, which signatures cannot protect";
+    acme.run("waybill partner sign partners/acme --dry-run").says(4, &[refusal]);
+    acme.run("waybill config check").says(4, &[refusal]);
+    acme.ok("mv partners/acme/database-url .; sed -i \"s|'database-url'|'$PWD/database-url'|\" partners/acme/destinations.toml");
+    sign(&acme, "ada bob").says(0, &[]);
     let _host = acme.serve(&["acme"]).await?;
-    acme.until("waybill doctor", warning).await?.says(4, &["NOTE unsigned_url_file"]);
 
     acme.ok("mkdir proposed; cp -a partners/acme proposed; sed -i '/branch-12/,/branch-13/{/^approval/d}' proposed/acme/destinations.toml");
     let change = &acme.ok("waybill partner sign proposed/acme --dry-run --json").json()["changes"][0];

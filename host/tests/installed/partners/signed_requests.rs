@@ -137,9 +137,10 @@ async fn the_golden_requests_show_what_is_signed() -> anyhow::Result<()> {
     );
     acme.edit(MANIFEST, "GET /imports/{key}", "GET /imports/{key}?full");
     test("").says(4, &["first.requests at byte"]);
-    // A golden file of an earlier release has no status request, and still passes.
+    // A golden file without the status request fails too.
     acme.ok("/usr/bin/sed -i -z 's/\\n### status, asked.*//' partners/shop/tests/golden/*.requests");
-    test("").says(0, &["final name, requests"]);
+    test("").says(4, &["first.requests"]);
+    test("--bless").says(0, &[]);
     acme.edit(MANIFEST, "'old'", "'new'");
     test("").says(4, &["first.requests at byte"]);
     acme.edit(MANIFEST, "'X-Stamp', ", "");

@@ -203,7 +203,7 @@ fn with_orders(bundle: &BundleDirectory, third: &str) -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_row_that_is_counted_but_not_written_fails_a_new_project_in_any_format() -> anyhow::Result<()> {
+fn a_row_that_is_counted_but_not_written_fails_in_any_format() -> anyhow::Result<()> {
     for format in ["", "scrambled = 'yes'"] {
         for (skipped, third, told) in [
             ("none", ",held", ""),
@@ -213,7 +213,7 @@ fn a_row_that_is_counted_but_not_written_fails_a_new_project_in_any_format() -> 
             ("block-starts", "Cy,open", "delivered: row 1000"),
         ] {
             let settings = format!("behaviour = 'skip-rows'\nskipped = '{skipped}'\n{format}");
-            let bundle = misbehaving("", "require_every_row = true\n", &settings)?;
+            let bundle = misbehaving("", "", &settings)?;
             with_orders(&bundle, third)?;
             let (code, _, said) = plain(&bundle, &[])?;
             assert!(said.contains(told), "{settings}: {said}");
@@ -224,18 +224,15 @@ fn a_row_that_is_counted_but_not_written_fails_a_new_project_in_any_format() -> 
 }
 
 #[test]
-fn a_dropped_row_and_a_missing_label_only_warn_in_an_older_project() -> anyhow::Result<()> {
+fn a_dropped_row_and_a_missing_label_fail_whatever_the_case_says() -> anyhow::Result<()> {
     for (behaviour, told) in [
         ("'skip-rows'\nskipped = 'nulls'", r#"delivered: row 3 (id "3")."#),
         ("'label-per-batch'", r#"row 3 (id "3") has no label"#),
     ] {
-        let bundle = misbehaving("", "", &format!("behaviour = {behaviour}"))?;
+        let bundle = misbehaving("", "require_every_row = false\n", &format!("behaviour = {behaviour}"))?;
         with_orders(&bundle, ",open")?;
-        let said = warnings(&bundle, &["--bless"])?;
-        assert!(said.contains(told), "{behaviour}: {said}");
-        let case = String::from_utf8(bundle.read("tests/one.toml")?)?;
-        bundle.write("tests/other.toml", &format!("require_every_row = true\n{case}"))?;
-        assert_eq!(plain(&bundle, &["--only", "one"])?.0, Some(4), "{behaviour}");
+        let (code, _, said) = plain(&bundle, &[])?;
+        assert!(code == Some(4) && said.contains(told), "{behaviour}: {said}");
     }
     Ok(())
 }
@@ -249,7 +246,7 @@ fn a_template_must_write_and_label_each_row() -> anyhow::Result<()> {
     ] {
         let template = format!("{{% for row in rows %}}{body}\n{{% endfor %}}");
         let settings = format!("[settings]\nformat = 'text'\ntemplate = {template:?}\n");
-        let case = format!("require_every_row = true\n{}", CASE.replace("[settings]\n", &settings));
+        let case = CASE.replace("[settings]\n", &settings);
         let manifest = format!("builder.builtin = 'template'\n{MANIFEST}");
         let bundle = BundleDirectory::made(&manifest, &case, "sftp-destination")?;
         std::fs::remove_file(bundle.path().join("builder.wasm"))?;
@@ -270,8 +267,7 @@ fn the_lines_of_an_invoice_are_each_looked_for_and_an_amount_alone_can_show_one(
         let settings = format!("[settings]\nformat = 'text'\ntemplate = {template:?}\n");
         let case = CASE.replace("[settings]\n", &settings).replace("two.jsonl", "two.csv");
         let manifest = format!("builder.builtin = 'template'\n{MANIFEST}");
-        let bundle =
-            BundleDirectory::made(&manifest, &format!("require_every_row = true\n{case}"), "sftp-destination")?;
+        let bundle = BundleDirectory::made(&manifest, &case, "sftp-destination")?;
         std::fs::remove_file(bundle.path().join("builder.wasm"))?;
         let rows = "invoice,line:integer,item,cents:integer\nINV-1,1,nut,5\nINV-1,2,bolt,7\nINV-2,1,nut,5\n";
         bundle.write("tests/rows/two.csv", rows)?;

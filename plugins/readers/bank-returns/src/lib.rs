@@ -2,9 +2,6 @@
 //!
 //! An account has other people's entries too. A reader says only what the bank's codes make of each entry, and the host
 //! compares that with the payments that were sent.
-//!
-//! Bundles from Waybill 0.4.0 describe these formats to the readers `xml` and `fixed-width`, whose settings know no direction
-//! and no amount. Those readers recognise such settings, and hand the file to this crate.
 
 pub mod camt054;
 pub mod nacha;
@@ -17,8 +14,6 @@ use waybill_guest::{Declaration, Failure};
 enum Payments {
     Credits,
     Debits,
-    /// The general readers have no such setting. Returned credits count, and a person decides on returned debits.
-    Unstated,
 }
 
 impl Payments {

@@ -8,7 +8,6 @@
 use std::io::BufRead as _;
 use std::ops::Range;
 
-use answer_fields::items;
 use waybill_guest::answers::{
     Amount, Answer, BankEntry, EntryKind, FileKind, Finding, Findings, Review, Settings, Statement, Verdict, Word,
 };
@@ -34,8 +33,6 @@ const FILE_CONTROL_BYTES: usize = 55;
 pub struct Nacha<'a> {
     payments: Payments,
     company: Option<&'a str>,
-    names_trace: bool,
-    names_id: bool,
 }
 
 impl<'a> Nacha<'a> {
@@ -44,24 +41,7 @@ impl<'a> Nacha<'a> {
     }
 
     pub fn new(settings: &'a Settings) -> Result<Self, Failure> {
-        Ok(Self {
-            payments: Payments::read(settings)?,
-            company: settings.setting("company_id"),
-            names_trace: true,
-            names_id: true,
-        })
-    }
-
-    /// Recognises the settings with which the reader `fixed-width` selects returns.
-    pub fn from_general_settings(settings: &Settings) -> Option<Self> {
-        let (names_trace, names_id) = match items(settings.setting("row_fields")?).collect::<Vec<_>>()[..] {
-            ["7-21", "6:40-54"] => (true, true),
-            ["7-21"] => (true, false),
-            ["6:40-54"] => (false, true),
-            _ => return None,
-        };
-        let selects_returns = settings.setting("refused_records")?.trim() == "799";
-        selects_returns.then_some(Self { payments: Payments::Unstated, company: None, names_trace, names_id })
+        Ok(Self { payments: Payments::read(settings)?, company: settings.setting("company_id") })
     }
 
     pub fn read(&self, answer: &mut Answer, findings: &mut Findings) -> Result<FileKind, Failure> {
@@ -115,9 +95,7 @@ impl<'a> Nacha<'a> {
         let (ours, others) = if self.payments == Payments::Debits { (debits, credits) } else { (credits, debits) };
         // The codes R61 to R77 dishonor or contest an earlier return.
         let is_plain = |addenda: &Word| !("R61"..="R77").contains(&&*addenda.slice(ADDENDA_CODE).text());
-        if is_same(self.company, company) == Some(false)
-            || (others.contains(&digit) && self.payments != Payments::Unstated)
-        {
+        if is_same(self.company, company) == Some(false) || others.contains(&digit) {
             EntryKind::Other
         } else if ours.contains(&digit) && addenda.is_some_and(is_plain) {
             EntryKind::Returned
@@ -142,8 +120,8 @@ impl<'a> Nacha<'a> {
             (None, None) => (entry.slice(ENTRY_CODE), Some(entry.slice(ENTRY_TRACE))),
         };
         let field = |range| Some(entry.slice(range).trim()).filter(|word| !word.is_blank());
-        let (trace, id) = (trace.filter(|trace| self.names_trace && !trace.is_blank()), field(ENTRY_ID));
-        let label: Vec<_> = trace.iter().chain(id.iter().filter(|_| self.names_id)).collect();
+        let (trace, id) = (trace.filter(|trace| !trace.is_blank()), field(ENTRY_ID));
+        let label: Vec<_> = trace.iter().chain(&id).collect();
         if label.is_empty() || code.is_blank() {
             let is_return = matches!(kind, EntryKind::Returned | EntryKind::Doubtful);
             return if is_return {

@@ -29,9 +29,6 @@ impl AnswerReader for FixedWidthAnswers {
     }
 
     fn read(answer: &mut Answer, settings: &Settings, findings: &mut Findings) -> Result<FileKind, Failure> {
-        if let Some(reader) = bank_returns::nacha::Nacha::from_general_settings(settings) {
-            return reader.read(answer, findings);
-        }
         let options = Options::read(settings)?;
         answer_fields::read(&FixedWidthFile { answer, layout: Layout::read(settings, &options)? }, &options, findings)
     }

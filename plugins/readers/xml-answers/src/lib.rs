@@ -22,9 +22,6 @@ impl AnswerReader for XmlAnswers {
     }
 
     fn read(answer: &mut Answer, settings: &Settings, findings: &mut Findings) -> Result<FileKind, Failure> {
-        if let Some(reader) = bank_returns::camt054::Camt054::from_general_settings(settings) {
-            return reader.read(answer, findings);
-        }
         let options = Options::read_with_paths(settings)?;
         answer_fields::read(&Tree::<XmlParser>::new(answer, &options), &options, findings)
     }

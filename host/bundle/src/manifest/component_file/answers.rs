@@ -78,18 +78,19 @@ impl AnswerTerms {
         self.reader.builtin().map_or(self.reader.file.as_str(), |builtin| builtin.name)
     }
 
-    /// What to change if a general reader's settings describe a bank's returns, as in the examples of 0.4.0.
-    pub fn warning(&self) -> Option<String> {
-        let (successor, own) = match (self.reader.builtin()?.name, self.options.get("refused_records")?) {
-            ("xml", records) if records.contains("/NtryDtls/") => ("camt054", "account"),
-            ("fixed-width", records) if records.trim() == "799" => ("nacha", "company_id"),
-            _ => return None,
+    /// Refuses settings that describe a bank's returns to a general reader, which knows neither direction nor amount.
+    fn require_bank_reader(self) -> Result<Self, KeyFault> {
+        let builtin = self.reader.builtin().map(|builtin| builtin.name);
+        let (reader, own) = match builtin.zip(self.options.get("refused_records")) {
+            Some(("xml", records)) if records.contains("/NtryDtls/") => ("camt054", "account"),
+            Some(("fixed-width", records)) if records.trim() == "799" => ("nacha", "company_id"),
+            _ => return Ok(self),
         };
-        Some(format!(
-            "the settings for {} cannot tell your returns from other people's; write builtin = \"{successor}\" there, replace its options with your `{own}`, \
-             and add payments = \"debits\" if your files collect money",
-            self.name.as_str()
-        ))
+        let what = format!(
+            "these settings cannot tell your returns from other people's; write builtin = \"{reader}\", replace the \
+             options with your `{own}`, and add payments = \"debits\" if your files collect money"
+        );
+        Err(("builtin", what))
     }
 
     /// True if a row that an answer does not name can count as accepted.
@@ -166,7 +167,9 @@ impl WrittenAnswers {
     pub fn check(mut self, at: &str, document: &Document<'_>) -> Result<AnswerTerms, DocumentError> {
         let component = WrittenComponent { builtin: self.builtin.take(), file: self.file.take(), sha256: self.sha256 };
         let reader = component.check(World::Answers, &["answers", at], document)?;
-        self.terms(reader).map_err(|(key, what)| document.fault(&["answers", at, key], what))
+        self.terms(reader)
+            .and_then(AnswerTerms::require_bank_reader)
+            .map_err(|(key, what)| document.fault(&["answers", at, key], what))
     }
 
     fn terms(self, reader: ComponentFile) -> Result<AnswerTerms, KeyFault> {

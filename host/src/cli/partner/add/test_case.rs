@@ -97,7 +97,7 @@ fn case(draft: &Draft, extent: Extent) -> anyhow::Result<String> {
     Ok(format!(
         "# For `waybill plugin test`: sample rows, and the expected file name and content.\n\
          key = \"K-1\"\ncreated_at = {CREATED_AT}\n\
-         final_name = {final_name}\n{expected}\nrequire_every_row = true\n\n\
+         final_name = {final_name}\n{expected}\n\n\
          [scope]\n{scope}\n[rows]\nrows = \"rows/first.{rows}\"\n"
     ))
 }

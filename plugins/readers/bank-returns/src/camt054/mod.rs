@@ -28,7 +28,6 @@ pub struct Camt054<'a> {
     payments: Payments,
     account: Option<&'a str>,
     row_id: Field,
-    reports_message_id: bool,
 }
 
 impl<'a> Camt054<'a> {
@@ -46,26 +45,7 @@ impl<'a> Camt054<'a> {
             account: settings.setting("account"),
             row_id: settings
                 .one_of("row_id", &[("end_to_end", Field::EndToEndId), ("instruction", Field::InstructionId)])?,
-            reports_message_id: true,
         })
-    }
-
-    /// Recognises the settings with which the reader `xml` selects returns.
-    pub fn from_general_settings(settings: &Settings) -> Option<Self> {
-        let row_id = match settings.setting("row_fields")?.trim() {
-            "Refs/EndToEndId" => Field::EndToEndId,
-            "Refs/InstrId" => Field::InstructionId,
-            _ => return None,
-        };
-        // Any other condition may be this bank's own mark of a return, which only the settings know.
-        let is_known = |condition: &str| {
-            let condition = condition.replace(' ', "");
-            ["RtrInf", "SubFmlyCd=RRTN", "RvslInd=true"].iter().any(|known| condition.ends_with(known))
-        };
-        let selects_returns = settings.setting("refused_records")?.trim().ends_with("/Ntry/NtryDtls/TxDtls")
-            && settings.setting("only_if")?.split('|').all(is_known);
-        let reports_message_id = settings.setting("delivery_field").is_some();
-        selects_returns.then_some(Self { payments: Payments::Unstated, account: None, row_id, reports_message_id })
     }
 
     pub fn read(&self, answer: &Answer, findings: &mut Findings) -> Result<FileKind, Failure> {
@@ -98,7 +78,7 @@ impl<'a> Camt054<'a> {
             return (!is_other_family && (comes_back || !is_as_sent)).then_some(kind);
         }
         Some(if is_other_family || (is_as_sent && !comes_back && !is_own_family) {
-            if self.payments == Payments::Unstated { EntryKind::Doubtful } else { EntryKind::Other }
+            EntryKind::Other
         } else if is_elsewhere {
             EntryKind::Possible
         } else if is_return && comes_back && !is_as_sent && !transaction.is(Field::Status, &["PDNG", "FUTR", "INFO"]) {
@@ -111,11 +91,10 @@ impl<'a> Camt054<'a> {
     fn report(&self, transaction: &Transaction<'_>, kind: EntryKind, findings: &mut Findings) -> Result<(), Failure> {
         let is_return = matches!(kind, EntryKind::Returned | EntryKind::Doubtful);
         let id = transaction.word(self.row_id).filter(|id| !id.word.is("NOTPROVIDED"));
-        // Under the general settings, golden files have the element's name in place of a missing reason.
-        let sub_family = transaction.word(Field::SubFamily).filter(|_| self.payments != Payments::Unstated);
+        let sub_family = transaction.word(Field::SubFamily);
         let code = transaction.word(Field::ReasonCode).or(sub_family).map_or(transaction.name, |piece| &piece.word);
         if let Some(id) = id {
-            let message = transaction.word(Field::MessageId).filter(|_| self.reports_message_id);
+            let message = transaction.word(Field::MessageId);
             let delivery = message.map(|id| id.word.trim().span());
             let reasons: Vec<Piece> = transaction.pieces(Field::Reason).cloned().collect();
             let finding = complete(Finding { delivery, ..Finding::row([&id.word], code) }, &[id], &reasons)?;
