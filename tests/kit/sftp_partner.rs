@@ -103,9 +103,7 @@ impl SftpPartner {
 
     pub fn add(&self, name: &str, to: &str, contract: &[&str]) {
         let trigger = if contract.contains(&TRIGGER) { "--done-file '{final}.done'" } else { "" };
-        self.ok(&format!(
-            "waybill partner add {name} {to} {ROWS} {trigger} --file-name '{{key}}.csv' --finished-files --no-check"
-        ));
+        self.ok(&format!("waybill partner add {name} {to} {ROWS} {trigger} --file-name '{{key}}.csv' --no-check"));
         let manifest = format!("partners/{name}/partner.toml");
         self.edit(&manifest, "[contract]", &format!("[contract]\n{}", contract.join("\n").replace(TRIGGER, "")));
         if contract.contains(&REUSED) {
@@ -273,6 +271,12 @@ impl SftpPartner {
     /// Replaces the empty `scope` of a partner's destination with these lines.
     pub fn rule(&self, partner: &str, rules: &str) {
         self.edit(&format!("partners/{partner}/destinations.toml"), "scope = []", rules);
+    }
+
+    /// Lets jobs of a partner's destination upload a file.
+    pub fn allow_uploads(&self, partner: &str) {
+        let file = format!("partners/{partner}/destinations.toml");
+        self.edit(&file, "[destination.rules]", "[destination.rules]\nfiles = true");
     }
 
     /// Counts rows. `query` is what follows `FROM`.

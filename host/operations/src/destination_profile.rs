@@ -195,6 +195,7 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
     let limits = server_check::limits_of(&terms.manifest)?;
     let check = store::latest_check(pool, id, terms.checked.as_deref().unwrap_or_default()).await?;
     let keyed_queries = RowRules::from_stored(&terms.rules)?.queries;
+    let takes_files = rules.takes_files();
     Ok(DestinationProfile {
         rows_wait: if keyed_queries.is_empty() { None } else { store::rows::records::wait_of(pool, id).await? },
         record_of_rows: if keyed_queries.is_empty() {
@@ -228,7 +229,7 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
         has_own_destination_plugin: manifest("/extends").is_null()
             && manifest("/destination/file").as_str().is_some_and(|file| !file.starts_with("builtin:")),
         output_mib: manifest("/limits/output_mib").as_u64().unwrap_or_default(),
-        takes_files: rules.files != Some(false),
+        takes_files,
         keeping: Keeping::of(&terms.rules)?,
         withholds_rows: RowRules::from_stored(&terms.rules)?.withholds(),
         numbered: rules.serial.is_some(),

@@ -51,7 +51,7 @@ fn of_rows(destination: &Destination) -> [Option<&'static str>; 4] {
     ]
 }
 
-fn of_jobs(manifest: &Manifest, destination: &Destination) -> [Option<&'static str>; 5] {
+fn of_jobs(manifest: &Manifest, destination: &Destination) -> [Option<&'static str>; 6] {
     let (version, [start, _]) = (destination.version(), PERIOD);
     let moves_files = version.expected_files.as_ref().is_some_and(|files| files.times().moves_monthly_runs());
     [
@@ -66,6 +66,10 @@ fn of_jobs(manifest: &Manifest, destination: &Destination) -> [Option<&'static s
         (manifest.contract.names_reused && !destination.rules.in_order).then_some(
             "Files under a reused name are now sent oldest first, so a failed one can hold back later ones until you \
              retry it or give it up.",
+        ),
+        destination.rules.refuses_new_files.then_some(
+            "It no longer takes uploads, because it has a query. To allow them, set `files = true` under \
+             [destination.rules].",
         ),
         (!destination.queries.is_empty()).then_some(
             "Jobs now wait if row-level security has no policy for a query's role, or if its server is an offline member \

@@ -193,6 +193,8 @@ fn destination(
     settings.extend(one.settings);
     transport_keys::check_set(shared.manifest, &settings, at)?;
     members::apply(shared.manifest, &settings, &queries, &mut rules, at)?;
+    let reads_uploads = settings.get("upload").is_some_and(|word| word.trim().eq_ignore_ascii_case("input"));
+    rules.refuses_new_files = rules.files.is_none() && !queries.is_empty() && !reads_uploads;
     if let Some(serial) = rules.serial {
         counting::check(serial.first, counting, shared.manifest, &settings)
             .map_err(|why| at.fault(&["rules", "serial"], why))?;

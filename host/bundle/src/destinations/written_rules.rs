@@ -63,6 +63,7 @@ impl WrittenRules {
             endpoint_sessions: self.endpoint_sessions,
             scope: self.scope.clone(),
             files: self.files,
+            refuses_new_files: false,
             in_order: self.in_order,
             serial: self.serial.as_ref().map(|serial| Serial { first: serial.first }),
             time_zone: self.time_zone.clone(),

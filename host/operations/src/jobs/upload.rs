@@ -41,8 +41,8 @@ pub async fn create_with_file(
         return Err(OperationError::conflict(
             "FilesRefused",
             Message::new(
-                "this destination does not accept uploaded files, because its rules have `files = false` or it \
-                 receives sets; nothing was created",
+                "this destination does not accept uploaded files; nothing was created. To allow them, set `files = \
+                 true` under [destination.rules], which is not possible with sets or with a ledger that filters rows",
             ),
         ));
     }

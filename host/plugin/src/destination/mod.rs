@@ -200,7 +200,7 @@ impl Destination {
 
     /// True if whoever may create a job can have bytes of their choice signed.
     pub fn signs_finished_files(&self) -> bool {
-        self.signing_key.is_some() && self.rules.files != Some(false)
+        self.signing_key.is_some() && self.rules.takes_files()
     }
 
     pub fn protection(&self, manifest: &Manifest) -> Protection {

@@ -6,7 +6,6 @@ use super::evaluate::Rejection;
 /// What a destination says about finished files.
 #[derive(Debug, Clone, Copy)]
 pub struct FileTerms {
-    /// False if its rules have `files = false`.
     pub takes_files: bool,
     pub most_bytes: u64,
 }
@@ -16,7 +15,8 @@ impl FileTerms {
     pub fn refusal(self, bytes: u64) -> Option<Rejection> {
         if !self.takes_files {
             let sentence =
-                "The job has an uploaded file, but the destination does not accept those (`files = false`).".to_owned();
+                "The job has an uploaded file, but the destination does not accept those (`files` in its rules)."
+                    .to_owned();
             return Some(Rejection { code: "files_forbidden", sentence });
         }
         (bytes > self.most_bytes).then(|| Rejection {

@@ -28,9 +28,13 @@ pub struct DestinationRules {
     /// The keys that a job's scope may have. None: any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scope: Option<BTreeSet<String>>,
-    /// False: no job may bring a file of its own.
+    /// Whether a job may bring a file of its own. If it is false, jobs that already have one are rejected too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub files: Option<bool>,
+    /// No upload is accepted, because the destination has a query and does not ask for uploads. Those that are already
+    /// stored are still sent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub refuses_new_files: bool,
     /// One job at a time, in the order of their creation.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub in_order: bool,
@@ -41,6 +45,13 @@ pub struct DestinationRules {
     pub time_zone: Option<crate::zone::Zone>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub schedules: Vec<crate::schedule::Schedule>,
+}
+
+impl DestinationRules {
+    /// True if a new job may bring a file of its own.
+    pub fn takes_files(&self) -> bool {
+        self.files != Some(false) && !self.refuses_new_files
+    }
 }
 
 /// Each delivery key gets the next number when its turn comes.

@@ -59,7 +59,7 @@ pub async fn naming_terms(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Opti
         r#"-- store::naming_terms
         SELECT id AS destination, manifest #>> '{names,key}' AS key_pattern,
                CASE WHEN NOT contract @> '{"any_names": true}' THEN manifest #>> '{names,final}' END AS final_name,
-                  NOT rules @> '{"files": false}' AS "takes_files!",
+                  NOT (rules @> '{"files": false}' OR rules @> '{"refuses_new_files": true}') AS "takes_files!",
                   manifest @> '{"builder": {"file": "builtin:file"}}' AS "needs_file!",
                   coalesce((manifest #>> '{limits,output_mib}')::bigint, 0) AS "output_mib!",
                   coalesce(required_parameters, '{}') AS "required_parameters!", coalesce(typed_parameters, '{}') AS "typed_parameters!"

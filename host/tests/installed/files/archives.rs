@@ -23,6 +23,7 @@ fn fetch(acme: &SftpPartner, name: &str) -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_archive_has_the_files_name_and_local_time_and_is_the_same_when_built_again() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.allow_uploads("acme");
     acme.edit(MANIFEST, "{key}.csv", "größe-{key}.csv.zip");
     acme.edit(MANIFEST, "[options]", "[options]\ncompress = 'zip'\nzip_entry = '../{name}'");
     acme.run("waybill plugin inspect partners/acme").says(4, &["partner.toml line", "\"zip_entry\" must be"]);
@@ -53,6 +54,7 @@ async fn an_archive_has_the_files_name_and_local_time_and_is_the_same_when_built
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn with_a_zip_password_nothing_is_sent_unencrypted_and_the_password_is_never_shown() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.allow_uploads("acme");
     acme.edit(MANIFEST, "{key}.csv", "{key}.zip");
     acme.edit(DESTINATIONS, "[[destination]]", "[[destination]]\nzip_password_file = '../../zip.pass'");
     acme.rule("acme", "keep_files = '1h'");

@@ -37,6 +37,7 @@ pub fn seal(acme: &SftpPartner) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn built_and_finished_files_are_compressed_signed_and_encrypted() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.allow_uploads("acme");
     seal(&acme);
     acme.edit("partners/acme/partner.toml", "[options]", "[options]\ncompress = 'gzip'\narmor = 'yes'");
     acme.rule("acme", "keep_files = '1d'");
@@ -126,6 +127,7 @@ async fn a_builder_that_declares_nothing_runs_with_a_warning_and_sends_no_clear_
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_message_has_its_files_name_and_date_and_can_have_a_compression_packet() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.allow_uploads("acme");
     seal(&acme);
     acme.edit("partners/acme/partner.toml", "{key}.csv", "{key}.csv.pgp");
     // A packet is written in pieces of 64 KiB. With its name and date, this file fills exactly two.
@@ -191,6 +193,7 @@ async fn after_a_key_rotation_the_usable_key_is_used_and_the_expired_one_is_repo
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_empty_export_waits_even_if_it_is_compressed_or_encrypted() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.allow_uploads("acme");
     seal(&acme);
     acme.edit("partners/acme/partner.toml", "[options]", "[options]\ncompress = 'gzip'\nheader = 'no'");
     acme.set_query("SELECT 1 AS id WHERE false");

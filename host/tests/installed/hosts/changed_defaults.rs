@@ -3,7 +3,8 @@
 use waybill_tests::Installation;
 
 /// The options of `partner add`, the file and the table in which the named setting goes, and that setting.
-const CASES: [(&str, &str, &str, &str); 3] = [
+const CASES: [(&str, &str, &str, &str); 4] = [
+    ("--sql 'SELECT 1'", "destinations.toml", "destination.rules", "files = true"),
     (
         "--row-key id --sql 'SELECT id FROM orders WHERE at >= :delivered_until::timestamptz'",
         "destinations.toml",
@@ -37,7 +38,10 @@ fn config_check_names_the_setting_that_keeps_each_earlier_default() -> anyhow::R
     };
     installation.ok(&format!("{add} --sql 'SELECT 1'"));
     let of_any_query = notes();
-    assert!(of_any_query.contains("row-level security") && !of_any_query.contains("set `"), "{of_any_query}");
+    assert!(
+        of_any_query.contains("row-level security") && of_any_query.matches("set `").count() == 1,
+        "{of_any_query}"
+    );
     for (options, file, table, setting) in CASES {
         installation.ok(&format!("{add} {options}"));
         installation.run("waybill config check").says(0, &["Changed defaults", "  acme: ", setting]);

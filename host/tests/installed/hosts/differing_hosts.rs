@@ -23,10 +23,11 @@ fn has_a_schedule_in_force(acme: &SftpPartner) -> bool {
 async fn a_host_that_starts_with_an_older_file_does_not_change_the_active_version_but_an_edit_does()
 -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.allow_uploads("acme");
     acme.set_query(BY_PERIOD);
     acme.ok("cp -r partners old");
     let current = acme.host().await?;
-    acme.rule("acme", &format!("files = false\n{OFTEN}"));
+    acme.edit(DESTINATIONS, "files = true\n# A job with any other parameter is rejected.\nscope = []", OFTEN);
     current.logs(IN_FORCE).await?;
     // No host has served this text, so nothing shows that it is the older one.
     acme.edit("old/acme/destinations.toml", "scope = []", "scope = ['unseen']");

@@ -81,6 +81,7 @@ async fn con_01_jobs_are_searched_by_keyboard_paged_downloaded_and_live() -> any
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn con_01_partners_new_jobs_dead_letters_and_tokens() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.allow_uploads("acme");
     acme.ok("echo whsec_YSBzZWNyZXQgb2YgdGhlIHRlc3RzLCBsb25nIGVub3VnaA== >secret");
     let hook = format!(
         "[[webhook]]\nname = 'shop'\nurl = 'http://127.0.0.1:{}'\nsecret_file = 'secret'\nmax_failures = 1",

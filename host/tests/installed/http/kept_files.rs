@@ -76,6 +76,7 @@ async fn reading_a_kept_file_needs_the_role_and_is_audited_until_the_file_is_rem
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn uploads_are_found_by_name_previewed_in_any_form_and_downloaded_whole_from_a_bucket() -> anyhow::Result<()> {
     let (acme, store) = (SftpPartner::new(&[KEEPS]).await?, ObjectStore::start().await?);
+    acme.allow_uploads("acme");
     let (access, secret) = (store.key_files().access(), store.key_files().secret());
     let keys = format!("access_key_file = '{}', secret_key_file = '{}'", access.display(), secret.display());
     acme.rule("acme", "keep_files = '1d'");

@@ -26,6 +26,7 @@ or only one for all tenants. The audit uses the same names for operations.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_limited_token_sees_and_changes_nothing_of_another_destination() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.allow_uploads("acme");
     acme.ok(&format!(
         "mkdir out; waybill partner add zenith --to out {ROWS} --file-name '{{key}}.csv' --schedule '0 0 1 1 *' --no-check"
     ));

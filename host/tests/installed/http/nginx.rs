@@ -18,6 +18,7 @@ http {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_large_file_its_events_and_the_clients_address_pass_through_the_example_for_nginx() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.allow_uploads("acme");
     let (inner, outer) = (format!("127.0.0.1:{}", free_port()?), format!("127.0.0.1:{}", free_port()?));
     let identity = Identity::self_signed(&["127.0.0.1"])?;
     std::fs::write(acme.path("waybill.crt"), identity.pem())?;

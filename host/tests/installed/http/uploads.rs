@@ -11,6 +11,7 @@ const NINE_MB_OF_ROWS: &str = "SELECT repeat(md5(n::text), 1000) AS text FROM ge
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_file_posted_by_curl_arrives_unchanged_and_a_cut_or_large_one_makes_no_job() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.allow_uploads("acme");
     waybill_tests::cap_resources()?;
     acme.edit("partners/acme/partner.toml", "[options]", "[limits]\noutput_mib = 10\n[options]");
     let api_host = ApiHost::of(acme, "[uploads]\nkeep = '0s'").await?;
@@ -114,6 +115,7 @@ async fn a_file_whose_chunk_the_database_has_lost_does_not_count_as_kept() -> an
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_file_is_kept_in_a_bucket_for_as_long_as_a_replacement_may_need_it() -> anyhow::Result<()> {
     let (acme, store) = (SftpPartner::new(&[KEEPS]).await?, ObjectStore::start().await?);
+    acme.allow_uploads("acme");
     let (access, secret) = (store.key_files().access(), store.key_files().secret());
     let keys = format!("access_key_file = '{}', secret_key_file = '{}'", access.display(), secret.display());
     acme.edit(

@@ -96,6 +96,7 @@ fn the_limits_on_arguments_and_configuration_are_enforced() -> anyhow::Result<()
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_limits_on_requests_are_enforced() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS]).await?;
+    acme.allow_uploads("acme");
     cap_resources()?;
     acme.set_query("SELECT repeat('x', 201) AS id");
     let api_host = ApiHost::of(acme, "").await?;
@@ -255,6 +256,7 @@ async fn the_limits_on_folders_and_reading_back_are_enforced() -> anyhow::Result
     acme.ok(&format!("mkdir -p out {}", deep.display()));
     acme.add("deep", &format!("--to {}", deep.display()), &[KEEPS]);
     acme.add("small", "--to out", &[KEEPS]);
+    acme.allow_uploads("small");
     acme.edit("partners/small/partner.toml", "[options]", "[limits]\nread_back_mib = 1\n[options]");
     let _host = acme.serve(&["deep", "small"]).await?;
     for (bytes, words) in [(1_048_576, "checksum verified"), (1_048_577, "size verified")] {

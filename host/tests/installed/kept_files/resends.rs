@@ -154,6 +154,7 @@ async fn a_replacement_sends_the_kept_file_unless_it_is_rebuilt_and_then_reports
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_same_content_under_a_new_key_waits_and_names_the_earlier_delivery() -> anyhow::Result<()> {
     let acme = with_table(&[KEEPS], "same_content = 'wait'").await?;
+    acme.allow_uploads("acme");
     acme.ok("psql $DB -c 'INSERT INTO source.rows SELECT generate_series(2, 20)'; echo invoice >invoice.edi");
     let _host = acme.host().await?;
     let first = acme.delivered("rows").await?;

@@ -8,6 +8,7 @@ use super::resends::{ONE_ROW, add_row, with_table};
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_kept_file_outlasts_its_retention_period_while_it_is_needed_and_a_purge_waits_for_it() -> anyhow::Result<()> {
     let acme = with_table(&[KEEPS], "keep_files = '1s'").await?;
+    acme.allow_uploads("acme");
     acme.edit("waybill.toml", "sweeper =", "retention.history = '1s'\nsweeper =");
     let _host = acme.host().await?;
     let stored = async |chunks: usize| {

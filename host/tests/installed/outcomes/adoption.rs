@@ -46,7 +46,9 @@ async fn a_file_whose_delivery_was_lost_in_a_restore_can_be_adopted_and_the_bloc
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn another_tools_file_is_adopted_in_the_console_and_only_that_very_file_is_overwritten() -> anyhow::Result<()> {
-    let api_host = ApiHost::of(SftpPartner::new(&[KEEPS, REUSED]).await?, "[uploads]\nkeep = '0s'").await?;
+    let acme = SftpPartner::new(&[KEEPS, REUSED]).await?;
+    acme.allow_uploads("acme");
+    let api_host = ApiHost::of(acme, "[uploads]\nkeep = '0s'").await?;
     let api = &api_host.admin;
     api_host.server.put("/feed.csv", "monday")?;
     let job = api_host.create("a");

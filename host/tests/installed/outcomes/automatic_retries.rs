@@ -124,6 +124,7 @@ async fn any_recorded_cancellation_excludes_its_delivery_key_from_automatic_retr
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_automatic_retry_never_overwrites_a_newer_file_with_an_older_one() -> anyhow::Result<()> {
     let acme = SftpPartner::new(&[KEEPS, REUSED]).await?;
+    acme.allow_uploads("acme");
     acme.set_query("SELECT 'from the query' AS text FROM pg_advisory_xact_lock_shared(7)");
     let _host = with_an_order(&acme).await?;
     acme.ok("for n in {1..9}; do echo version $n >v$n; done");

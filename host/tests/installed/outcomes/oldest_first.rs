@@ -8,6 +8,7 @@ const MANIFEST: &str = "partners/acme/partner.toml";
 /// A partner whose files overwrite each other, and the files `v1` to `v4` to upload.
 async fn with_versions(more: &str) -> anyhow::Result<SftpPartner> {
     let acme = SftpPartner::new(&[KEEPS, REUSED, more]).await?;
+    acme.allow_uploads("acme");
     acme.ok("for n in {1..4}; do echo version $n >v$n; done");
     Ok(acme)
 }

@@ -279,6 +279,7 @@ async fn an_upload_to_a_bucket_is_aborted_when_the_job_expires() -> anyhow::Resu
     let (access, secret) = (keys.access(), keys.secret());
     let keys = format!("--access-key-file {} --secret-key-file {}", access.display(), secret.display());
     acme.add("bucket", &format!("--to s3://deliveries/in --store {address} {keys}"), &[]);
+    acme.allow_uploads("bucket");
     let _host = acme.serve(&["bucket"]).await?;
     // The file is larger than what the sockets between host and store can hold.
     acme.ok("waybill partner check bucket; /usr/bin/head -c 16000000 /dev/zero >large");

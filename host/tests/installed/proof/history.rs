@@ -142,13 +142,13 @@ pub fn prepare(installation: &Installation) {
 }
 
 pub fn add_partner(installation: &Installation, name: &str, options: &str) {
-    add_partner_with_query(installation, name, options, "SELECT :tag AS tag");
+    add_partner_with_query(installation, name, &format!("{options} --finished-files"), "SELECT :tag AS tag");
 }
 
 pub fn add_partner_with_query(installation: &Installation, name: &str, options: &str, query: &str) {
     installation.ok(&format!(
         "waybill partner add {name} {options} --from-env DB --all-rows --sql '{query}' \
-         --file-name '{{key}}.csv' --temporary-name '{{attempt}}.part' --finished-files --no-check"
+         --file-name '{{key}}.csv' --temporary-name '{{attempt}}.part' --no-check"
     ));
 }
 

@@ -213,10 +213,10 @@ impl Draft {
             self.file.example().is_some() || waybill_rules::counting::is_numbered(&self.file_name_within(extent));
         let serial =
             if is_numbered { "# Files are numbered, and sent one at a time.\nserial = { first = 1 }\n" } else { "" };
-        let files = if self.file.takes_finished_files() {
-            ""
+        let files = if self.file.has_query() && self.file.takes_finished_files() {
+            "# Whoever may create a job can upload a file, which is sent in place of the query's results.\nfiles = true\n"
         } else {
-            "# Only the query's results are sent. Jobs cannot upload a file of their own.\nfiles = false\n"
+            ""
         };
         // A query with a lower bound or a creation time is balanced without a setting.
         let balance = match &self.query {

@@ -154,7 +154,7 @@ impl Machines {
         let (acme, older) = (&world.acme, format!("older/{}", schedule::DESTINATION));
         acme.ok("rm -rf older; cp -r partners older");
         std::fs::write(acme.path(&format!("{older}/destinations.toml")), &world.schedule.without)?;
-        acme.edit("older/keeps/destinations.toml", "scope = [", "files = false\nscope = [");
+        acme.edit("older/keeps/destinations.toml", "files = true", "files = false");
         acme.ok(&format!("sed -i '/^row_key/d; /^send/d' older/{ONCE}/destinations.toml"));
         if is_earlier_revision {
             acme.ok(&format!("sed -i 's/^revision.*/revision = 1/' {older}/partner.toml"));
