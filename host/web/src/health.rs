@@ -43,8 +43,9 @@ pub(crate) async fn metrics(
     Extension(visit): Extension<Visit>,
     headers: HeaderMap,
 ) -> Result<impl IntoResponse, Problem> {
-    let is_local = visit.address.is_loopback() && site.proxies.is_empty() && !headers.contains_key("x-forwarded-for");
-    if !is_local && !authenticate::caller(&site, &visit, &headers, None).await?.grants.allow(AccessRole::Reader, None) {
+    if !site.settings.public_metrics
+        && !authenticate::caller(&site, &visit, &headers, None).await?.grants.allow(AccessRole::Reader, None)
+    {
         return Err(Problem::new(403, "Forbidden", "the metrics need the role reader for all tenants"));
     }
     gauge!(metric::TASKS)

@@ -33,6 +33,8 @@ pub struct Http {
     /// Whether this host accepts requests that settle or correct an outcome, or deal with a restore. It then also logs in as
     /// `waybill_corrector`. This is always on with `--embedded`.
     pub corrections: bool,
+    /// Whether anyone who reaches this host may read `/metrics` without a token. The metrics name destinations and tenants.
+    pub public_metrics: bool,
     /// How many requests each token may send to this host in a second. They may all arrive at once.
     pub requests_per_second: NonZeroU32,
     pub oidc: Option<Oidc>,
@@ -48,6 +50,7 @@ impl Default for Http {
             trusted_proxies: Vec::new(),
             read_only: false,
             corrections: false,
+            public_metrics: false,
             requests_per_second: NonZeroU32::MIN.saturating_add(499),
             oidc: None,
         }
@@ -136,9 +139,9 @@ pub struct Webhook {
 }
 
 pub(crate) fn default_events() -> Vec<String> {
-    ["job.ended", "job.outcome_unknown", "job.contradicted", "job.deadline_missed", "destination.needs_attention"]
-        .map(str::to_owned)
-        .into()
+    let of_jobs = ["job.ended", "job.outcome_unknown", "job.contradicted", "job.deadline_missed"];
+    let others = ["destination.needs_attention", "problem.opened", "problem.closed"];
+    of_jobs.into_iter().chain(others).map(str::to_owned).collect()
 }
 
 const fn number<const N: u16>() -> u16 {

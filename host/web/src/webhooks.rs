@@ -64,7 +64,7 @@ pub(crate) fn unknown_events(webhook: &Webhook) -> Vec<SettingError> {
         default_events(),
         ["job.queued", "job.running", "job.delivering", "schedule.period_open"].map(str::to_owned).into(),
         ["job.awaits_approval", "job.answered", "answer.needs_person"].map(str::to_owned).into(),
-        ["problem.opened", "problem.closed", "incident.opened", "incident.closed"].map(str::to_owned).into(),
+        ["incident.opened", "incident.closed"].map(str::to_owned).into(),
     ]
     .concat();
     let unknown = webhook.events.iter().filter(|event| !known.contains(event));

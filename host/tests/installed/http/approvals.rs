@@ -32,7 +32,10 @@ async fn apr_01_only_an_authenticated_second_person_with_the_role_and_the_checks
     api_host.run("waybill status").says(4, &["pay"]);
     api_host.admin.get("/").is(200, &["Needs approval"]);
     api_host
-        .until(&format!("curl -s {}/metrics", api_host.admin.url), "waybill_doctor_findings{check=\"approval\"} 1")
+        .until(
+            &format!("curl -s --oauth2-bearer {} {}/metrics", api_host.admin.token, api_host.admin.url),
+            "waybill_doctor_findings{check=\"approval\"} 1",
+        )
         .await?;
     api_host.admin.get("/v1/events?cursor=start").is(200, &["job.awaits_approval"]);
 

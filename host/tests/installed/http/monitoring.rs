@@ -37,6 +37,7 @@ async fn ops_03_problems_reach_webhooks_metrics_and_the_doctor_although_another_
     api_host.run("waybill doctor").says(4, &["PROBLEM unknown_outcomes", "PROBLEM needs_attention", "fsync is off"]);
 
     api_host.admin.get("/livez").is(200, &[]);
+    api_host.run(&format!("curl -sS --fail {}/metrics", api_host.admin.url)).says(22, &["401"]);
     let metrics = api_host
         .admin
         .get("/metrics")
@@ -128,7 +129,7 @@ async fn out_11_a_failed_webhook_becomes_a_dead_letter_which_a_person_replays() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_host_without_its_database_is_live_but_not_ready() -> anyhow::Result<()> {
     let (acme, postgres) = SftpPartner::with_postgres(&[KEEPS]).await?;
-    let api_host = ApiHost::of(acme, "").await?;
+    let api_host = ApiHost::of(acme, "public_metrics = true").await?;
     api_host.admin.get("/readyz").is(200, &[]);
     let away = async |_: &std::path::Path| {
         api_host.admin.get("/livez").is(200, &[]);
