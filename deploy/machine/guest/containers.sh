@@ -31,10 +31,10 @@ image() {
     sudo systemctl restart postgresql@15-main
 
     sudo install -d -o 10001 setup partners
-    docker run --rm -v "$PWD/setup:/setup" -e "WAYBILL_ADMIN_URL=${WAYBILL_ADMIN_URL/localhost/$bridge}" "$image" migrate --passwords /setup/passwords
+    docker run --rm -v "$PWD/setup:/setup" -e "WAYBILL_ADMIN_URL=${WAYBILL_ADMIN_URL/localhost/$bridge}" -e PGSSLMODE=prefer "$image" migrate --passwords /setup/passwords
     sudo install -o ada -m 600 setup/passwords passwords
-    echo "ROWS=postgres://postgres:$PGPASSWORD@$bridge/postgres" >>passwords
-    local options=(--env-file passwords -e "WAYBILL_DATABASE_URL=postgres://$bridge/waybill" -v waybill-data:/var/lib/waybill)
+    echo "ROWS=postgres://postgres:$PGPASSWORD@$bridge/postgres?sslmode=prefer" >>passwords
+    local options=(--env-file passwords -e "WAYBILL_DATABASE_URL=postgres://$bridge/waybill?sslmode=prefer" -v waybill-data:/var/lib/waybill)
     docker run --rm "${options[@]}" --entrypoint mkdir "$image" inbox
     docker run --rm "${options[@]}" -v "$PWD/partners:/etc/waybill/partners" "$image" partner add acme --to /var/lib/waybill/inbox \
         --from-env ROWS "${query[@]}"

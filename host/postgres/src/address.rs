@@ -201,6 +201,22 @@ mod tests {
     }
 
     #[test]
+    fn tls_is_verified_beyond_loopback_unless_the_address_names_a_mode() {
+        for (url, modes) in [
+            ("postgres://db.example/x", "VerifyFull"),
+            ("postgres://192.0.2.1,localhost,127.0.0.2,[::1]/x", "VerifyFull Prefer Prefer Prefer"),
+            ("postgres:///x?host=/run", "Disable"),
+            ("postgres://db.example/x?sslmode=prefer", "Prefer"),
+        ] {
+            for address in [parse(url, None).unwrap(), parse_source(url).unwrap()] {
+                let found: Vec<_> =
+                    address.servers.iter().map(|one| format!("{:?}", one.options.get_ssl_mode())).collect();
+                assert_eq!(found.join(" "), modes, "{url}");
+            }
+        }
+    }
+
+    #[test]
     fn a_database_role_replaces_the_user_unless_that_is_a_pattern() {
         for (written, sent) in
             [("boss", "waybill_api"), ("{login}.ref", "waybill_api.ref"), ("%7Blogin%7D%40db", "waybill_api@db")]

@@ -1,4 +1,4 @@
-//! `sslmode` and the certificates, by the rules of libpq.
+//! `sslmode` and the certificates, by the rules of libpq, except that TLS is verified by default beyond loopback.
 
 use std::sync::LazyLock;
 
@@ -33,16 +33,19 @@ pub(crate) fn apply(
 ) -> Result<(PgConnectOptions, Files), AddressError> {
     let root = parameters.get("sslrootcert").map(str::to_owned).or_else(|| in_home("root.crt"));
     let system = root.as_deref() == Some("system");
+    let is_socket = options.get_socket().is_some() || options.get_host().starts_with('/');
+    let is_local = is_socket || waybill_tls::is_loopback(options.get_host());
     let mode = match parameters
         .get("sslmode")
-        .unwrap_or(if system { "verify-full" } else { "prefer" })
+        .unwrap_or(if system || !is_local { "verify-full" } else { "prefer" })
         .to_lowercase()
         .as_str()
     {
         "verify-full" if parameters.get("hostaddr").is_some() => {
             return Err(AddressError::parameter(
                 "hostaddr",
-                "is not supported with sslmode=verify-full; use the host's name alone",
+                "is not supported with sslmode=verify-full, which is the default beyond loopback; use the host's name \
+                 alone, or choose another sslmode",
             ));
         }
         "verify-full" => PgSslMode::VerifyFull,
@@ -68,7 +71,7 @@ pub(crate) fn apply(
         }
     };
     let mut files = Files::default();
-    if matches!(mode, PgSslMode::Disable) || options.get_socket().is_some() || options.get_host().starts_with('/') {
+    if matches!(mode, PgSslMode::Disable) || is_socket {
         return Ok((options.ssl_mode(PgSslMode::Disable), files));
     }
     if matches!(mode, PgSslMode::VerifyCa | PgSslMode::VerifyFull) {

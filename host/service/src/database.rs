@@ -139,7 +139,7 @@ async fn log_in(url: &str, url_file: Option<PathBuf>, role: Role, connections: u
         let cause = std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string);
         let source = std::error::Error::source(&error).and_then(|source| source.downcast_ref());
         if source.is_some_and(waybill_postgres::is_tls_failure) {
-            return anyhow!("no TLS connection to {} was made ({cause}); check `sslmode` and `sslrootcert` in the database's address{binding}", options.place());
+            return anyhow!("no TLS connection to {} was made ({cause}); check `sslmode` and `sslrootcert` in the database's address. Beyond loopback, the default is verify-full{binding}", options.place());
         }
         if cause == store::SHARED_SESSIONS {
             return anyhow!("at {}, {cause}", options.place());

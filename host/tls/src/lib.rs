@@ -126,3 +126,9 @@ pub fn untrusted(error: &Error, setting: &str) -> Option<String> {
         _ => format!("it is not valid ({why}); have a new one issued"),
     })
 }
+
+/// True if this host name or address is this machine's own, so that a connection crosses no network.
+pub fn is_loopback(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+    host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback())
+}

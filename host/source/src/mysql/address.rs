@@ -44,7 +44,8 @@ impl Address {
             let (name, value) = pair.split_once('=').ok_or(FORM)?;
             parameters.insert(name.replace('_', "-"), decoded(value)?);
         }
-        let (socket, tls) = (parameters.remove("socket"), tls(&mut parameters)?);
+        let host = url.host_str().ok_or(FORM)?.trim_matches(['[', ']']).to_owned();
+        let (socket, tls) = (parameters.remove("socket"), tls(&mut parameters, waybill_tls::is_loopback(&host))?);
         let seconds = parameters.remove("connect-timeout").map(|text| text.parse::<u32>()).transpose();
         let seconds = seconds.map_err(|_| "its parameter `connect-timeout` must be a number of seconds")?;
         let zone = parameters.remove("parameter-zone").map(Zone::try_from).transpose();
@@ -56,7 +57,7 @@ impl Address {
             return Err(FORM.to_owned());
         }
         Ok(Self {
-            host: url.host_str().ok_or(FORM)?.trim_matches(['[', ']']).to_owned(),
+            host,
             port: url.port().unwrap_or(3306),
             user: decoded(url.username())?,
             password: decoded(url.password().unwrap_or_default())?,
@@ -77,7 +78,7 @@ impl Address {
 }
 
 /// Takes the parameters about TLS. Naming a file never leaves TLS optional.
-fn tls(parameters: &mut BTreeMap<String, String>) -> Result<Option<Tls>, &'static str> {
+fn tls(parameters: &mut BTreeMap<String, String>, is_loopback: bool) -> Result<Option<Tls>, &'static str> {
     let authorities = parameters.remove("ssl-ca");
     let own = match (parameters.remove("ssl-cert"), parameters.remove("ssl-key")) {
         (Some(certificate), Some(key)) => Some((certificate, key)),
@@ -87,6 +88,7 @@ fn tls(parameters: &mut BTreeMap<String, String>) -> Result<Option<Tls>, &'stati
     let mode = parameters.remove("ssl-mode").map(|mode| mode.to_lowercase().replace('-', "_"));
     let (is_required, check) = match (mode.as_deref(), &authorities) {
         (Some("verify_identity"), _) | (None, Some(_)) => (true, CertificateCheck::AuthorityAndName),
+        (None, None) if !is_loopback => (true, CertificateCheck::AuthorityAndName),
         (Some("verify_ca" | "required"), Some(_)) => (true, CertificateCheck::Authority),
         (Some("verify_ca"), None) => return Err("its parameter `ssl-ca` is needed for ssl-mode=verify_ca"),
         (Some("required"), None) => (true, CertificateCheck::Nothing),
@@ -117,6 +119,10 @@ mod tests {
         let address = Address::parse("mariadb://ann:a%40b+c@[::1]/crm?ssl_ca=/ca.pem").unwrap();
         assert_eq!((address.place().as_str(), address.password.as_str()), ("::1:3306/crm", "a@b+c"));
         assert_eq!(address.tls.unwrap().check, CertificateCheck::AuthorityAndName);
+        for (url, is_verified) in [("db/crm", true), ("127.0.0.1/crm", false), ("db/crm?ssl-mode=preferred", false)] {
+            let tls = Address::parse(&format!("mysql://ann@{url}")).unwrap().tls.unwrap();
+            assert_eq!([tls.is_required, tls.check == CertificateCheck::AuthorityAndName], [is_verified; 2], "{url}");
+        }
         for (url, says) in [
             ("mysql://db/crm", "of the form"),
             ("mysql://ann:hun#ter2@db/crm", "%23"),

@@ -52,7 +52,9 @@ pub(super) async fn connect(address: &Address, tls: Option<ClientConfig>) -> Res
     }
     let tls = tls.filter(|_| greeting.capabilities & TLS != 0);
     if tls.is_none() && address.tls.as_ref().is_some_and(|tls| tls.is_required) {
-        return Err(unsupported("the url requires TLS, and the server does not offer it"));
+        return Err(unsupported(
+            "the url requires TLS, as it does by default beyond loopback, and the server does not offer it; turn TLS on there, or add ssl-mode=disabled",
+        ));
     }
     let is_private = tls.is_some() || address.socket.is_some();
     let extended = if greeting.capabilities & NOT_MARIADB == 0 { greeting.extended & EXTENDED_TYPES } else { 0 };

@@ -15,6 +15,13 @@ pub(super) fn unconnected(query: &str, at: String, error: &Error) -> SourceError
     if let Some(unsupported) = cause.and_then(|cause| SourceError::of_tls(&query, &at, cause, "sslrootcert")) {
         return unsupported;
     }
+    if why.ends_with("server does not support TLS") {
+        let why = format!(
+            "its url requires TLS, as it does by default beyond loopback, and the database at {at} does not offer it; \
+             turn TLS on there, or add sslmode=disable"
+        );
+        return SourceError::Address { query, why };
+    }
     let refused = match (error.code().map(SqlState::code), cause) {
         // PgBouncer has one code for everything.
         (Some("08P01"), _) => {

@@ -48,7 +48,7 @@ pub struct AppliedMigration {
 /// Why the database was not migrated.
 #[derive(Debug, thiserror::Error)]
 pub enum MigrateError {
-    #[error("cannot connect with the administrator's database URL; check its host, database and login")]
+    #[error("cannot connect with the administrator's database URL; check its host, database, login and sslmode")]
     Connect(#[source] Box<dyn Error + Send + Sync>),
     #[error("the role {role} could not be created; the administrator's login needs CREATEROLE or superuser")]
     Role { role: &'static str, source: Box<dyn Error + Send + Sync> },
