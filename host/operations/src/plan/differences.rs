@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use waybill_bundle::Protection;
 use waybill_plugin::ServedDestination;
 use waybill_rules::answers::AnswerRules;
 use waybill_rules::ids::{DestinationId, TenantId};
@@ -22,6 +23,10 @@ pub(super) fn describe(change: &Change<'_>) -> DestinationPlan {
         DestinationPlan::new(action, DestinationId(new.id), TenantId(new.tenant), &bundle.partner, &new.name);
     plan.differences = of(change);
     of_readers(change, &mut plan);
+    let before = change.before.map_or_default(|known| Protection::from_stored(&known.rules));
+    for lost in before.beyond(&new.protection(&bundle.manifest)) {
+        plan.say(Level::Warning, "protection_removed", format!("Its files would no longer get {lost}."));
+    }
     if action == Action::Add {
         plan.say(Level::Note, "receiver", format!("Its files would go to {}.", new.receiver(&bundle.manifest)));
     }

@@ -100,3 +100,17 @@ async fn a_query_that_cannot_run_is_reported_without_a_job_until_it_can() -> any
     acme.run("waybill partner list").says(0, &["ready"]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_plan_warns_of_each_protection_that_it_removes() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    crate::files::openpgp::seal(&acme);
+    acme.rule("acme", "approval = true");
+    let _host = acme.host().await?;
+    for (key, lost) in [("approval", "approval"), ("recipients", "encryption"), ("signing_", "signing")] {
+        plan(&acme, &format!("/^{key}/d"), "--no-sources --fail-on warning")
+            .says(4, &[&format!("no longer get {lost}.")]);
+    }
+    plan(&acme, "s/^approval.*/&\\nin_order = true/", "--no-sources --fail-on warning").says(0, &["in_order"]);
+    Ok(())
+}
