@@ -1,6 +1,7 @@
 -- Deals with people's requests and decisions that were lost in a restore. Workers copy the relevant entries of the
--- audit log to their journals. A recovery lists these requests but does not repeat them. If one was meant to keep
--- something from being sent, such as a cancellation, the destination is disabled so that a person can repeat it first.
+-- audit log to their journals. A recovery revokes tokens again, and lists the other requests without repeating
+-- them. If one was meant to keep something from being sent, such as a cancellation, the destination is disabled so that
+-- a person can repeat it first.
 --
 -- Some audit actions need explaining. `row.release` asks to send rows again, `row.skip` records rows as sent without
 -- sending them, and `row.decide` is a decision on owed rows. `destination.state_serial` sets the last serial number.
@@ -205,6 +206,8 @@ LANGUAGE sql STABLE AS $$
               AND rows_entry.detail -> 'reason' = (entry).detail -> 'reason'
               AND coalesce((entry).detail #>> '{stated,rows}', 'written_off') = 'written_off'
         ) IS NOT TRUE
+        -- `restore_revocations` repeats these.
+        WHEN action = 'token.revoke' THEN false
         WHEN action = 'job.reconcile' THEN status = 'OutcomeUnknown'
         -- `still_sent` means that a row has not been sent again since the request. If a later file has taken some of
         -- the rows, repeating the request would send those twice, so it is listed only if all are `still_sent`. The
@@ -330,6 +333,26 @@ END $$;
 COMMENT ON FUNCTION restore_disputes IS
     'Disputes again each outcome that a check of the partner''s server contradicted after the backup. The job would '
     'otherwise come back as delivered although its file is gone, and no later check may be due.';
+
+CREATE FUNCTION restore_revocations() RETURNS void LANGUAGE sql AS $$
+    WITH revoked AS (
+        UPDATE api_tokens AS token
+        SET revoked_at = entry.recorded_at
+        FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS entry,
+             -- The target is the token's id, or its beginning, as the person typed it.
+             substring(replace(lower(entry.target), '-', '') FROM '[0-9a-f]{4,}') AS digits
+        WHERE part = 'request'
+          AND entry.action = 'token.revoke'
+          AND coalesce(entry.outcome, 'NotKnown') IN ('Revoked', 'NotKnown')
+          AND token.revoked_at IS NULL
+          AND starts_with(replace(token.id::text, '-', ''), digits)
+        RETURNING entry.*
+    )
+    INSERT INTO audit (tenant_id, actor, action, target, detail, recorded_at, origin, outcome)
+    SELECT tenant_id, actor, action, target, detail, recorded_at, origin, 'Revoked' FROM revoked
+$$;
+COMMENT ON FUNCTION restore_revocations IS
+    'Revokes again each token or sign-in that a person revoked after the backup, and restores the audit entry.';
 
 CREATE FUNCTION awaits_lost_answer(destination uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN

@@ -126,7 +126,7 @@ BEGIN
                 );
         END;
     END LOOP;
-    PERFORM restore_ended_runs(), flag_lost_answers(), restore_disputes();
+    PERFORM restore_ended_runs(), flag_lost_answers(), restore_disputes(), restore_revocations();
     -- The last position in the delivery order must belong to the last publish, in whichever order the journals were
     -- imported, so each restored delivery is moved to the end, oldest first. `DEFAULT` is the next position. A delivery
     -- stays in place if its first job has a publish that did not come from a journal.

@@ -318,3 +318,30 @@ async fn a_job_is_fully_restored_although_the_backup_has_only_the_beginning_of_i
     assert_eq!(acme.count("uploads WHERE bytes > 0 AND removed_at IS NOT NULL"), 1);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_recovery_revokes_again_the_tokens_that_were_revoked_after_the_backup() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    let kept = waybill_tests::api_host::listen(&acme, "waybill.toml", "")?;
+    let secret = acme.ok("waybill token create leaked --role admin --all-tenants").stdout.trim().to_owned();
+    let leaked = waybill_tests::api_host::ApiClient { url: kept.url.clone(), token: secret };
+    let host = dump_while_stopped(&acme, acme.host().await?).await?;
+    let id = acme.ok("psql $DB -Atc \"SELECT left(id::text, 13) FROM api_tokens WHERE name = 'leaked'\"").stdout;
+    acme.ok(&format!("waybill token revoke {} --reason stolen", id.trim()));
+    // A request that was refused revokes nothing.
+    let other = acme.ok("psql $DB -Atc \"SELECT id FROM api_tokens WHERE name = 'rosa'\"").stdout;
+    let reader = acme.ok("waybill token create reader --role reader").stdout;
+    let as_reader = format!("WAYBILL_SERVER={} WAYBILL_TOKEN={}", kept.url, reader.trim());
+    acme.until(&format!("{as_reader} waybill token revoke {}", other.trim()), "Forbidden").await?;
+    let copied = "psql $DB -Atc 'SELECT max(audit_copied_to) = (SELECT max(id) FROM audit) FROM journals'";
+    acme.until(copied, "t").await?;
+    host.stop();
+
+    let host = restore(&acme).await?;
+    host.logs("listening on").await?;
+    recover(&acme).says(0, &[]).omits(&["token.revoke"]);
+    leaked.get("/v1/tokens").is(401, &[]);
+    kept.get("/v1/tokens").is(200, &[]);
+    acme.run("waybill audit --action token.revoke").says(0, &["stolen"]).omits(&["LostInRestore"]);
+    Ok(())
+}
