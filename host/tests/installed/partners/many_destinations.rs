@@ -4,6 +4,8 @@ use waybill_tests::installation::CSV;
 use waybill_tests::sftp_partner::KEEPS;
 use waybill_tests::{ApiHost, SftpPartner};
 
+use crate::files::openpgp::gpg;
+
 const ADD: &str = "waybill partner add --bundle acme";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -89,4 +91,27 @@ async fn the_partners_page_has_pages_and_begins_with_what_needs_attention() -> a
     acme.ok("mkdir partners/broken; echo = >partners/broken/partner.toml");
     let is_shown = async || Ok(acme.admin.get("/partners").text.contains("could not be loaded").then_some(()));
     waybill_tests::wait::until("the page to show the bundle's error", is_shown).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_further_destination_gets_neither_the_first_ones_key_nor_its_bank_account() -> anyhow::Result<()> {
+    let acme = SftpPartner::new(&[KEEPS]).await?;
+    gpg(
+        &acme,
+        "for name in test live; do key $name future-default default never; gpg -a --export $key >$name.asc; done",
+    );
+    acme.ok("mkdir out; cp test.asc partners/acme");
+    acme.edit("partners/acme/partner.toml", "[options]", "[files]\nrecipients = 'test.asc'\n[options]");
+    acme.run(&format!("{ADD} live --to $PWD/out")).says(2, &["--encrypt-to"]);
+    acme.ok(&format!("{ADD} live --to $PWD/out --encrypt-to live.asc"));
+    let _host = acme.serve(&["acme"]).await?;
+    acme.becomes(&acme.create_at("live", "a"), "Completed").await?;
+    gpg(&acme, "gpg -d out/a.csv").says(0, &["\"live\"", "Jürg"]).omits(&["\"test\""]);
+
+    acme.ok("waybill partner add bank --to out --example sepa --option sender=B --option iban=DE89370400440532013000 \
+         --option bic=COBADEFF --option answers=none --from-env DB --all-rows --row-key id --no-check \
+         --sql 'SELECT 1 AS id, 1 AS name, 1 AS iban, 1 AS amount, 1 AS purpose'");
+    acme.run("waybill partner add second --bundle bank --tenant other --to $PWD/out --all-rows --no-check")
+        .says(4, &["another tenant's bank account"]);
+    Ok(())
 }

@@ -217,6 +217,11 @@ pub(super) static EXAMPLES: [Example; 3] = [
 ];
 
 impl Example {
+    /// True if the bundle in this directory has the template of a payment example, which names one company's account.
+    pub fn pays_from(directory: &std::path::Path) -> bool {
+        EXAMPLES.iter().any(|example| example.currency.is_some() && directory.join(example.template.0).exists())
+    }
+
     pub fn named(name: &str) -> Option<&'static Self> {
         EXAMPLES.iter().find(|example| example.name == name)
     }

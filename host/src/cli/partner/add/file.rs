@@ -144,6 +144,17 @@ impl FileOptions {
         Ok(())
     }
 
+    /// Like [`Self::ask_for_public_key`], where there must be a key.
+    pub fn require_public_key(&mut self, prompt: Prompt) -> anyhow::Result<()> {
+        if self.encrypt_to.is_none() {
+            let missing = "this bundle encrypts its files, and a new destination never gets another one's key; give its \
+                           OpenPGP public key with --encrypt-to FILE";
+            let question = "Which file has this destination's OpenPGP public key?";
+            self.encrypt_to = Some(prompt.require(question, missing, existing_file)?);
+        }
+        self.ask_for_public_key(prompt)
+    }
+
     pub fn forget_public_key(&mut self) {
         (self.encrypt_to, self.public_key) = (None, None);
         self.options.retain(|(name, _)| name != "recipients");

@@ -10,7 +10,9 @@ use anyhow::{Context as _, bail};
 use serde_json::json;
 use uuid::Uuid;
 use waybill_bundle::signatures::LIST_FILE;
-use waybill_bundle::{DESTINATIONS_FILE, DESTINATIONS_FOLDER, DestinationTexts, read_text, with_shared_table};
+use waybill_bundle::{
+    DESTINATIONS_FILE, DESTINATIONS_FOLDER, DestinationTexts, Manifest, read_text, with_shared_table,
+};
 use waybill_operations::bundles::connectable;
 use waybill_operations::server_check::{self, findings_text};
 use waybill_operations::{Message, OperationError};
@@ -22,6 +24,7 @@ use waybill_service::config::Config;
 use super::address_file::AddressFile;
 use super::bundle::{SHARED, identity, lines, write_file};
 use super::endpoint::KEY_FILE;
+use super::example::Example;
 use super::prompt::Prompt;
 use super::tenant::ChosenTenant;
 use super::{Add, interview, query, tenant};
@@ -55,13 +58,15 @@ impl Add {
         let tenant = tenant::choose(partners, self.tenant.clone().or(only_tenant.map(String::from)).as_deref())?;
         self.refuse_rivals(&all, bundle, tenant.id)?;
         let (directory, id) = (partners.join(&bundle.bundle), Uuid::new_v4());
+        refuse_another_payer(bundle, &directory, tenant.id)?;
+        let own_key = self.own_key(bundle, prompt)?;
         let (mut texts, rewritten) = sharing(&directory, bundle)?;
         let mut files = NewFiles::new(&directory, &self.name, self.environment, &tenant);
         let file = format!("{}.toml", files.stem);
         let mut text = format!(
             "# Other settings come from [shared] in {DESTINATIONS_FILE}. Paths are relative to the bundle's \
              folder.\n\n[[destination]]\n\
-             {}\n{}\n",
+             {}\n{}\n{own_key}",
             lines(&identity(id, &self.name, &tenant, self.environment)),
             self.address(&mut files, prompt).await?
         );
@@ -124,6 +129,28 @@ impl Add {
             holder.bundle, self.name
         );
         bail!(OperationError::conflict("Exists", Message::new(text)))
+    }
+
+    /// Returns the line with the public key for this destination. It must have one if it could inherit another's.
+    fn own_key(&mut self, bundle: &ExaminedBundle, prompt: Prompt) -> anyhow::Result<String> {
+        let mut members = bundle.manifest.iter().flat_map(Manifest::members);
+        if let Some(member) = members.find(|member| member.options.contains_key("recipients")) {
+            let text = format!(
+                "partner.toml encrypts {} with one key for all destinations. If the new destination has the same key, \
+                 write its [[destination]] by hand, and otherwise give it a copy of the bundle",
+                member.name.as_str()
+            );
+            bail!(OperationError::conflict("Refused", Message::new(text)));
+        }
+        let has_key = |one: &Destination| one.settings.iter().any(|(name, _)| name == "recipients");
+        let is_shared = bundle.manifest.as_ref().is_some_and(|manifest| manifest.options.contains_key("recipients"));
+        if is_shared || bundle.destinations.iter().any(has_key) {
+            self.file.require_public_key(prompt)?;
+        } else {
+            self.file.ask_for_public_key(Prompt::new(true))?;
+        }
+        let line = |key: &str| lines(&[("settings.recipients", key.into())]) + "\n";
+        Ok(self.file.public_key.as_deref().map_or_default(line))
     }
 
     /// Returns the lines for the server and the credentials.
@@ -257,6 +284,22 @@ impl Add {
         text.push(format!("  waybill partner preview{embedded} {name}{of_tenant}"));
         text.join("\n")
     }
+}
+
+/// Refuses to pay one tenant's payments from the account of another.
+fn refuse_another_payer(bundle: &ExaminedBundle, directory: &Path, tenant: Uuid) -> Result<(), OperationError> {
+    let mut readers = bundle.manifest.iter().flat_map(Manifest::answers);
+    let pays = Example::pays_from(directory)
+        || readers.any(|reader| ["pain002", "camt054", "nacha"].contains(&reader.reader_name()));
+    if !pays || bundle.destinations.iter().all(|one| one.tenant == tenant) {
+        return Ok(());
+    }
+    let text = format!(
+        "the bundle {} sends payments, and its files name another tenant's bank account; give this tenant a bundle of \
+         its own, as with `waybill partner add NAME --example sepa --tenant TENANT`",
+        bundle.bundle
+    );
+    Err(OperationError::conflict("Refused", Message::new(text)))
 }
 
 fn find<'a>(all: &'a [ExaminedBundle], asked: &str, partners: &Path) -> Result<&'a ExaminedBundle, OperationError> {

@@ -77,7 +77,10 @@ pub(in crate::cli) struct Add {
     #[arg(value_parser = partner_name)]
     name: String,
     /// Add a destination to this bundle, with the same file, query, schedule and rules.
-    #[arg(long, conflicts_with_all = ["FileOptions", "ScheduleOptions", "Answers", "KeepingOptions"])]
+    ///
+    /// If the bundle encrypts its files, give the new destination's own key with --encrypt-to.
+    #[arg(long, conflicts_with_all = ["ScheduleOptions", "Answers", "KeepingOptions"])]
+    #[arg(conflicts_with_all = ["example", "format", "finished_files", "file_name", "temporary_name", "options"])]
     #[arg(conflicts_with_all = ["statement", "row_key", "send", "method", "delivered", "refused", "status_route"])]
     bundle: Option<String>,
     /// The destination's environment: development, test, staging or production. Only hosts of that environment serve
