@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use url::{Host, Url};
+use url::Url;
 use waybill_rules::access::AccessRole;
 
 /// A setting that cannot be used, and what to do.
@@ -197,12 +197,7 @@ pub(crate) fn secret(table: &str, file: Option<&Path>, variable: Option<&str>) -
 }
 
 pub(crate) fn is_loopback(url: &Url) -> bool {
-    match url.host() {
-        Some(Host::Domain(name)) => name == "localhost",
-        Some(Host::Ipv4(address)) => address.is_loopback(),
-        Some(Host::Ipv6(address)) => address.is_loopback(),
-        None => false,
-    }
+    url.host_str().is_some_and(waybill_tls::is_loopback)
 }
 
 /// An address to which secrets may be sent.

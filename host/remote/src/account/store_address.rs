@@ -72,8 +72,7 @@ impl StoreAddress {
     }
 
     fn is_this_machine(&self) -> bool {
-        self.host == "localhost"
-            || self.bare_host().parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
+        waybill_tls::is_loopback(&self.host)
     }
 }
 
