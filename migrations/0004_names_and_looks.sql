@@ -92,17 +92,3 @@ BEGIN ATOMIC
            ('x' || lpad(substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8), 16, '0'))::bit(64)::bigint
     FROM pg_control_system() AS control;
 END;
-COMMENT ON FUNCTION database_history() IS 'System identifier and timeline of this database. They change when commits may have been lost.';
-
-CREATE FUNCTION history_is_known(job uuid, known_system bigint, known_timeline bigint, as_proof boolean)
-    RETURNS boolean LANGUAGE sql STABLE
-BEGIN ATOMIC
-    SELECT (here.system = known_system AND here.timeline = known_timeline)
-        OR EXISTS (SELECT FROM accepted_losses AS accepted
-                   WHERE (accepted.job_id IS NULL OR accepted.job_id = job)
-                     AND accepted.system = here.system
-                     AND (accepted.timeline = here.timeline OR accepted.standing)
-                     AND (accepted.fences_intact OR NOT as_proof))
-    FROM database_history() AS here;
-END;
-COMMENT ON FUNCTION history_is_known(uuid, bigint, bigint, boolean) IS 'True if the row was written in this database''s own history, or a person accepted the loss; as_proof asks for an acceptance that says no fence was lost.';

@@ -35,7 +35,6 @@ BEGIN
     ON CONFLICT (job_id) DO NOTHING;
     RETURN NULL;
 END $$;
-COMMENT ON FUNCTION record_final_name_use() IS 'Keeps a final name''s earlier users, which the update of its holder overwrites.';
 CREATE TRIGGER record_use AFTER INSERT OR UPDATE ON final_names FOR EACH ROW EXECUTE FUNCTION record_final_name_use();
 
 GRANT SELECT ON final_name_uses TO waybill_api, waybill_worker, waybill_recovery, waybill_reconciler, waybill_corrector, waybill_reader;

@@ -64,44 +64,6 @@ BEGIN
                                  AND (accepted.timeline = here.timeline OR accepted.standing))
             FROM public.database_history() AS here, public.database_origin AS origin);
 END $$;
-COMMENT ON FUNCTION installation_is_held() IS 'True from a restore or failover until a person accepts it for all jobs. New jobs wait too, because their keys may have been used and forgotten.';
-
-CREATE OR REPLACE FUNCTION history_is_known(job uuid, known_system bigint, known_timeline bigint, as_proof boolean)
-    RETURNS boolean LANGUAGE sql STABLE
-BEGIN ATOMIC
-    SELECT (here.system = known_system AND here.timeline = known_timeline AND (as_proof OR NOT installation_is_held()))
-        OR EXISTS (SELECT FROM accepted_losses AS accepted
-                   WHERE (accepted.job_id IS NULL OR accepted.job_id = job)
-                     AND accepted.system = here.system
-                     AND (accepted.timeline = here.timeline OR accepted.standing)
-                     AND (NOT as_proof
-                          OR (accepted.fences_intact
-                              AND (accepted.job_id IS NOT NULL
-                                   -- Lost since the job was written last: on a later timeline, or in another system.
-                                   OR NOT EXISTS (SELECT FROM accepted_losses AS lost
-                                                  WHERE NOT lost.fences_intact
-                                                    AND (lost.job_id IS NULL OR lost.job_id = job)
-                                                    AND (lost.system <> known_system OR lost.timeline > known_timeline))))))
-    FROM database_history() AS here;
-END;
-
-CREATE FUNCTION present_witness(job uuid, attempt uuid, fenced_at timestamptz) RETURNS boolean
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-BEGIN
-    IF EXISTS (SELECT FROM public.export_jobs WHERE id = job AND attempt_id = attempt AND publish_intended_at IS NOT NULL)
-       -- A person has spoken of the loss since, or is about to.
-       OR EXISTS (SELECT FROM public.accepted_losses WHERE job_id IS NULL AND recorded_at > fenced_at)
-       OR public.installation_is_held() THEN
-        RETURN false;
-    END IF;
-    INSERT INTO public.restores (statement, declared_by)
-    VALUES (format('job %s was cleared to publish at %s, and the database has no record of it', job, fenced_at), session_user);
-    RETURN true;
-END $$;
-COMMENT ON FUNCTION present_witness(uuid, uuid, timestamptz) IS 'Takes a publish fence that a host saw committed. If the database has forgotten it, records a restore and answers true.';
-REVOKE EXECUTE ON FUNCTION present_witness(uuid, uuid, timestamptz) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION present_witness(uuid, uuid, timestamptz)
-    TO waybill_api, waybill_worker, waybill_recovery, waybill_reconciler, waybill_corrector;
 
 -- A held job that the partner has. The attempt that delivered it is forgotten, so its row may show none.
 ALTER TABLE export_jobs
@@ -117,24 +79,3 @@ ALTER TABLE export_jobs
              WHEN status = 'Failed' THEN true
              ELSE delivery_authorized_at IS NULL END);
 COMMENT ON COLUMN export_jobs.delivery_forgotten IS 'A person closed the job as delivered after a restore. No login can write it; close_held_job does.';
-
-CREATE OR REPLACE TRIGGER guard_update BEFORE UPDATE ON export_jobs
-    FOR EACH ROW WHEN (NEW.delivery_forgotten = OLD.delivery_forgotten) EXECUTE FUNCTION guard_export_jobs_update();
-
-CREATE FUNCTION close_held_job(tenant uuid, job uuid) RETURNS boolean
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-BEGIN
-    UPDATE public.export_jobs SET status = 'Completed', delivery_forgotten = true, lease_expires_at = NULL,
-                                  failure_reason = NULL
-    WHERE tenant_id = tenant AND id = job
-      AND ((status IN ('Queued', 'Running', 'Delivering')
-            AND NOT public.history_is_known(id, known_system, known_timeline, false))
-           -- It was released, and may have met its own file.
-           OR (failure_reason = 'FinalNameOccupied' AND delivery_authorized_at IS NULL
-               AND EXISTS (SELECT FROM public.accepted_losses AS accepted
-                           WHERE coalesce(accepted.job_id, job) = job AND accepted.recorded_at > created_at)));
-    RETURN FOUND;
-END $$;
-COMMENT ON FUNCTION close_held_job(uuid, uuid) IS 'The one change of state outside allowed_transitions, possible only for a job that a restore affected.';
-REVOKE EXECUTE ON FUNCTION close_held_job(uuid, uuid) FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION close_held_job(uuid, uuid) TO waybill_corrector;

@@ -3,7 +3,6 @@
 
 CREATE FUNCTION name_spaces_overlap(one text, other text) RETURNS boolean LANGUAGE sql IMMUTABLE
     RETURN one = other OR one = split_part(other, '@', -1) OR other = split_part(one, '@', -1);
-COMMENT ON FUNCTION name_spaces_overlap(text, text) IS 'True if one path under these two endpoints may be one file.';
 
 CREATE INDEX ix_final_names_name ON final_names (folded_name, directory);
 CREATE INDEX ix_final_name_uses_by_name ON final_name_uses (folded_name, directory);
@@ -12,13 +11,11 @@ CREATE FUNCTION name_is_busy(held final_names) RETURNS boolean LANGUAGE sql STAB
     RETURN EXISTS (SELECT FROM export_jobs AS holder
                    WHERE holder.tenant_id = held.tenant_id AND holder.delivery_key = held.delivery_key
                      AND holder.status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown'));
-COMMENT ON FUNCTION name_is_busy(final_names) IS 'True while a job of the key that holds this name is not settled.';
 
 CREATE FUNCTION name_is_handed_on(held final_names) RETURNS boolean LANGUAGE sql STABLE
     RETURN EXISTS (SELECT FROM export_jobs AS holder
                    JOIN destinations AS destination ON destination.id = holder.destination_id
                    WHERE holder.id = held.job_id AND destination.contract @> '{"names_reused": true}');
-COMMENT ON FUNCTION name_is_handed_on(final_names) IS 'True if the contract of its holder lets another key use this name afterwards.';
 
 CREATE OR REPLACE FUNCTION guard_final_names() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
@@ -33,4 +30,3 @@ BEGIN
     END IF;
     RETURN NEW;
 END $$;
-CREATE TRIGGER guard_insert BEFORE INSERT ON final_names FOR EACH ROW EXECUTE FUNCTION guard_final_names();

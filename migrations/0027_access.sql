@@ -10,28 +10,6 @@ COMMENT ON COLUMN api_tokens.tenant_id IS 'Not used: a token may have several te
 COMMENT ON COLUMN api_tokens.roles IS 'Not used; see grants.';
 GRANT INSERT (grants, kind) ON api_tokens TO waybill_api;
 
-CREATE FUNCTION use_token(digest bytea) RETURNS TABLE (id uuid, name text, grants jsonb, valid boolean)
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-DECLARE
-    token api_tokens;
-BEGIN
-    SELECT * INTO token FROM api_tokens WHERE sha256 = digest AND kind <> 'link';
-    IF NOT FOUND THEN
-        RETURN;
-    END IF;
-    id := token.id;
-    name := token.name;
-    grants := token.grants;
-    valid := token.revoked_at IS NULL AND coalesce(token.expires_at > clock_timestamp(), true);
-    IF valid AND coalesce(token.last_used_at < clock_timestamp() - interval '1 minute', true) THEN
-        UPDATE api_tokens SET last_used_at = clock_timestamp() WHERE sha256 = digest;
-    END IF;
-    RETURN NEXT;
-END $$;
-COMMENT ON FUNCTION use_token IS 'Says whose token this is, and notes its use once a minute. Hosts without the API need it to guard their metrics.';
-REVOKE EXECUTE ON FUNCTION use_token FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION use_token TO waybill_api, waybill_worker, waybill_recovery;
-
 ALTER TABLE audit
     ADD COLUMN origin text DEFAULT 'not recorded',
     ADD COLUMN outcome text DEFAULT 'Done',
@@ -42,16 +20,6 @@ COMMENT ON COLUMN audit.outcome IS 'Done, or the code of the answer. A request i
 COMMENT ON COLUMN audit.request_id IS 'The id under which the log has the request.';
 GRANT INSERT (tenant_id, actor, action, target, detail, origin, outcome, request_id), SELECT ON audit TO waybill_worker;
 GRANT INSERT (origin, outcome, request_id) ON audit TO waybill_api, waybill_corrector;
-
-CREATE FUNCTION finish_audit(entry bigint, result text) RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-BEGIN
-    UPDATE audit SET outcome = result WHERE id = entry AND origin IS NOT NULL AND outcome IS NULL;
-    RETURN FOUND;
-END $$;
-COMMENT ON FUNCTION finish_audit IS 'Adds the outcome to a request''s entry, once. No login can change an entry otherwise.';
-REVOKE EXECUTE ON FUNCTION finish_audit FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION finish_audit TO waybill_api, waybill_corrector, waybill_worker;
 
 GRANT INSERT (answered_at, answer), DELETE ON idempotency_keys TO waybill_api;
 CREATE INDEX ix_idempotency_keys_started ON idempotency_keys (started_at);

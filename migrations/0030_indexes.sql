@@ -4,14 +4,6 @@ ALTER TABLE looks ADD COLUMN destination_id uuid;
 COMMENT ON COLUMN looks.destination_id IS 'The job''s destination, which no longer changes; a trigger copies it.';
 UPDATE looks SET destination_id = job.destination_id FROM export_jobs AS job WHERE job.id = looks.job_id;
 
-CREATE FUNCTION place_look() RETURNS trigger LANGUAGE plpgsql AS $$
-BEGIN
-    NEW.destination_id := (SELECT destination_id FROM public.export_jobs WHERE id = NEW.job_id);
-    RETURN NEW;
-END $$;
-COMMENT ON FUNCTION place_look IS 'Copies the job''s destination into a new look.';
-CREATE TRIGGER place BEFORE INSERT ON looks FOR EACH ROW EXECUTE FUNCTION place_look();
-
 DROP INDEX ix_looks_next;
 CREATE INDEX ix_looks_next ON looks (destination_id, purpose, next_at) WHERE ended_at IS NULL;
 CREATE INDEX ix_looks_outcome ON looks (next_at) WHERE ended_at IS NULL AND purpose = 'outcome';

@@ -32,7 +32,6 @@ BEGIN
     END IF;
     RETURN true;
 END $$;
-COMMENT ON FUNCTION job_is_consistent IS 'What holds for every row of export_jobs. Raises check_violation with the name of the broken rule.';
 
 -- NOT VALID spares a scan under the lock: the rows have passed the same rules.
 ALTER TABLE export_jobs
@@ -54,7 +53,6 @@ BEGIN
         WHEN kind IN ('StoppedByRecovery', 'RequeuedByRecovery') THEN observed_by IS NOT NULL
         ELSE kind IN ('DeliveryAuthorized', 'Stopped', 'Failed', 'ReleasedByWorker', 'AttemptsExhausted') END;
 END $$;
-COMMENT ON FUNCTION event_is_consistent IS 'The kinds of export_attempt_events, and what each must record.';
 
 ALTER TABLE export_attempt_events
     ADD CONSTRAINT ck_export_attempt_events CHECK (event_is_consistent(kind, version, worker_id, observed_by, detail)) NOT VALID,

@@ -5,42 +5,4 @@ COMMENT ON COLUMN api_tokens.proves_name IS 'False for a sign-in link whose name
 UPDATE api_tokens SET proves_name = false WHERE kind <> 'token';
 GRANT INSERT (proves_name) ON api_tokens TO waybill_api;
 
-DROP FUNCTION use_token;
-CREATE FUNCTION use_token(digest bytea) RETURNS TABLE (id uuid, name text, grants jsonb, valid boolean, proves_name boolean)
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-DECLARE
-    token api_tokens;
-BEGIN
-    SELECT * INTO token FROM api_tokens WHERE sha256 = digest AND kind <> 'link';
-    IF NOT FOUND THEN
-        RETURN;
-    END IF;
-    id := token.id;
-    name := token.name;
-    grants := token.grants;
-    proves_name := token.proves_name;
-    valid := token.revoked_at IS NULL AND coalesce(token.expires_at > clock_timestamp(), true);
-    IF valid AND coalesce(token.last_used_at < clock_timestamp() - interval '1 minute', true) THEN
-        UPDATE api_tokens SET last_used_at = clock_timestamp() WHERE sha256 = digest;
-    END IF;
-    RETURN NEXT;
-END $$;
-COMMENT ON FUNCTION use_token IS 'Says whose token this is, and notes its use once a minute. Hosts without the API need it to guard their metrics.';
-REVOKE ALL ON FUNCTION use_token FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION use_token TO waybill_api, waybill_recovery, waybill_worker;
-
-CREATE FUNCTION plain_name(spelt text, OUT person text, OUT domain text) LANGUAGE plpgsql STABLE AS $$
-BEGIN
-    IF getdatabaseencoding() = 'UTF8' THEN
-        spelt := normalize(spelt, NFKC);
-    END IF;
-    spelt := lower(coalesce(substring(spelt FROM '<([^<>]+@[^<>]+)>'), spelt));
-    domain := nullif(trim(split_part(spelt, '@', 2)), '');
-    person := regexp_replace(split_part(spelt, '@', 1), '^.*\\|(?<=.)\+.*$|[[:space:]._-]', '', 'g');
-END $$;
-COMMENT ON FUNCTION plain_name IS 'A person''s name without case, blanks, dots, hyphens, underscores, a leading DOMAIN\ and a +tag, and its mail domain.';
-
-CREATE FUNCTION is_same_person(one text, other text) RETURNS boolean LANGUAGE sql STABLE
-RETURN (SELECT first.person = second.person AND coalesce(first.domain = second.domain, true)
-        FROM plain_name(one) AS first, plain_name(other) AS second);
-COMMENT ON FUNCTION is_same_person IS 'True of two spellings of one name, such as Ada.Byron and ada_byron@example.com.';
+DROP FUNCTION IF EXISTS use_token;

@@ -15,21 +15,3 @@ INSERT INTO event_timelines (system, timeline, last_position)
 SELECT system, timeline, last_position FROM database_history(), event_stream;
 
 GRANT SELECT ON event_timelines TO waybill_api;
-
-CREATE FUNCTION advance_events(most integer) RETURNS bigint
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-DECLARE
-    here record := database_history();
-    last bigint := number_events(most);
-BEGIN
-    -- A poll that finds nothing new writes nothing.
-    IF NOT EXISTS (SELECT FROM event_timelines
-                   WHERE system = here.system AND timeline = here.timeline AND last_position >= last) THEN
-        INSERT INTO event_timelines AS known (system, timeline, last_position) VALUES (here.system, here.timeline, last)
-        ON CONFLICT (system, timeline) DO UPDATE SET last_position = greatest(known.last_position, last);
-    END IF;
-    RETURN last;
-END $$;
-COMMENT ON FUNCTION advance_events IS 'Numbers the events that have committed, notes how far this timeline has come, and returns that position.';
-REVOKE EXECUTE ON FUNCTION advance_events, number_events FROM PUBLIC, waybill_api;
-GRANT EXECUTE ON FUNCTION advance_events TO waybill_api;

@@ -10,4 +10,4 @@ COMMENT ON COLUMN logins.cause IS 'Identifies the refused login, at the partner 
 COMMENT ON COLUMN row_records.lacks_earlier_files IS 'The ledger may lack rows that were sent or written off, and no person has confirmed it since.';
 
 -- The next migration creates it again, with a further result.
-DROP FUNCTION balance_rows;
+DROP FUNCTION IF EXISTS balance_rows;

@@ -20,12 +20,12 @@ UPDATE row_balances SET why_incomplete = sentence WHERE has_failed;
 CREATE INDEX ix_audit_lost_jobs ON audit ((detail ->> 'owed_to')) WHERE outcome = 'LostInRestore';
 
 -- The next migration creates it again, with a further argument.
-DROP FUNCTION record_balance;
+DROP FUNCTION IF EXISTS record_balance;
 
 -- Until now, only its sentence showed that a contradiction was a refusal.
 UPDATE events SET detail = detail || jsonb_build_object('is_refusal', starts_with(detail ->> 'why', 'The partner refused') IS TRUE)
 WHERE type = 'job.contradicted';
-DROP FUNCTION announce_contradiction;
+DROP FUNCTION IF EXISTS announce_contradiction;
 
 -- It now returns facts instead of a sentence.
-DROP FUNCTION what_has_changed;
+DROP FUNCTION IF EXISTS what_has_changed;

@@ -13,7 +13,7 @@ FROM export_jobs AS resend JOIN deliveries AS piece ON piece.original_job_id = r
 WHERE resend.id = copy.original_job_id AND piece.piece_value IS NOT NULL;
 
 -- These functions get other arguments or results.
-DROP FUNCTION files_due, statement_of, sums_of, totals_of;
+DROP FUNCTION IF EXISTS files_due, statement_of, sums_of, totals_of;
 
 -- A partner.toml may leave out its revision.
 ALTER TABLE destinations
@@ -35,7 +35,7 @@ WHERE answered.result = 'partly_accepted' AND whole.status IN ('Failed', 'Reject
 ON CONFLICT DO NOTHING;
 
 -- These functions no longer compose messages, which changes their results or arguments.
-DROP FUNCTION keep_reply_fields, retire_incomplete_answer, unjournaled_publishes, unrecorded_deliveries, withdraw_served_versions;
+DROP FUNCTION IF EXISTS keep_reply_fields, retire_incomplete_answer, unjournaled_publishes, unrecorded_deliveries, withdraw_served_versions;
 
 -- Settling a refused file as delivered hid the refusal. Those of the last 30 days become problems, through the event's trigger.
 -- The event has the time of the refusal, so that rows which were sent again since then need nobody.

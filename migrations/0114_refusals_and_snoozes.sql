@@ -12,4 +12,4 @@ COMMENT ON COLUMN findings.subject IS
 GRANT INSERT (acknowledged_at), UPDATE (acknowledged_at) ON acknowledged_findings TO waybill_api;
 
 -- Its result loses a column, so it cannot be replaced.
-DROP FUNCTION take_login_turn;
+DROP FUNCTION IF EXISTS take_login_turn;

@@ -71,4 +71,4 @@ FROM (
 WHERE snooze.check_name = 'balance_failed' AND snooze.subject = latest.subject;
 
 -- Their results change, so they cannot be replaced.
-DROP FUNCTION finish_balance, rows_to_purge, standing_of_rows;
+DROP FUNCTION IF EXISTS finish_balance, rows_to_purge, standing_of_rows;

@@ -6,4 +6,4 @@ ALTER TABLE answer_parts DROP CONSTRAINT ck_answer_parts_why, ADD CONSTRAINT ck_
 ));
 
 -- Its result changes, so it cannot be replaced.
-DROP FUNCTION count_refused_rows;
+DROP FUNCTION IF EXISTS count_refused_rows;

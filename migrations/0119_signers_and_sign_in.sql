@@ -13,4 +13,4 @@ COMMENT ON COLUMN api_tokens.provider IS 'The issuer of OpenID Connect that conf
 GRANT INSERT (provider) ON api_tokens TO waybill_api;
 
 -- Its result gets a column.
-DROP FUNCTION use_token;
+DROP FUNCTION IF EXISTS use_token;

@@ -11,10 +11,23 @@ use crate::database::pools::Pool;
 
 pub(super) static MIGRATIONS: LazyLock<Migrator> = LazyLock::new(|| {
     let mut migrations = sqlx::migrate!("../../migrations");
+    for migration in migrations.migrations.to_mut() {
+        if let Some(checksum) = released_checksum(migration.version) {
+            migration.checksum = checksum.into();
+        }
+    }
     // Databases of earlier releases have also recorded migrations that only defined functions, which `sql/` replaces.
     migrations.set_ignore_missing(true);
     migrations
 });
+
+/// The checksum of a migration as it was released, if it has lost definitions since that `sql/` replaces. Every database
+/// records that checksum, whichever form of the file it has run.
+fn released_checksum(version: i64) -> Option<Vec<u8>> {
+    let number = format!("{version:04} ");
+    let digits = include_str!("released_checksums.txt").lines().find_map(|line| line.strip_prefix(&number))?;
+    data_encoding::HEXLOWER.decode(digits.as_bytes()).ok()
+}
 
 /// A database with this program's schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -144,6 +144,8 @@ fn with_detail(error: sqlx::migrate::MigrateError) -> Box<dyn Error + Send + Syn
 /// database had other definitions.
 async fn apply(connection: &mut PgConnection) -> Result<bool, sqlx::migrate::MigrateError> {
     sqlx::query(GIVE_WAY).execute(&mut *connection).await?;
+    // Each `DROP … IF EXISTS` of an object that this database never had would be logged.
+    sqlx::query("SET client_min_messages = warning").execute(&mut *connection).await?;
     for _ in 1..MOST_TRIES {
         let ended = try_to_apply(connection).await;
         match ended.as_ref().err().and_then(refusal) {
