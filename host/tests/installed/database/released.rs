@@ -1,6 +1,8 @@
 //! The database of each earlier release is migrated without loss, and this program's version differs from every released one.
 
+use sha2::Digest as _;
 use std::collections::BTreeSet;
+use waybill_rules::job::facts::Sha256;
 
 use waybill_tests::{Database, Installation, released_dump, repository};
 
@@ -39,6 +41,7 @@ async fn the_database_of_0_3_0_is_migrated_with_every_row_and_every_job_is_expla
             waybill_tests::repository().display()
         ));
     }
+    download_a_kept_file(&installation)?;
     assert!(states.contains("Completed") && states.contains("Queued"), "{states:?}");
     installation.run("waybill row find E7").says(0, &["refused it", "for resending"]);
     installation.ok("waybill answer list; waybill partner show pay; waybill audit; waybill database show");
@@ -50,6 +53,7 @@ async fn the_database_of_0_4_0_is_migrated_with_every_row_and_every_job_is_expla
     let database = Database::empty("UTF8").await?;
     let installation = migrated(&database, "0.4.0", "applied 0108").await?;
     let states = explain_every_job(&installation, 33);
+    download_a_kept_file(&installation)?;
     assert!(states.contains("Completed") && states.contains("Queued"), "{states:?}");
     for bundle in ["dues", "orders", "pay", "prices"] {
         installation
@@ -69,6 +73,7 @@ async fn the_database_of_0_5_0_is_migrated_with_every_row_and_every_job_is_expla
     let database = Database::empty("UTF8").await?;
     let installation = migrated(&database, "0.5.0", "applied 0113").await?;
     let states = explain_every_job(&installation, 33);
+    download_a_kept_file(&installation)?;
     assert!(states.contains("Completed") && states.contains("Queued"), "{states:?}");
     for bundle in ["dues", "halves", "orders", "pay", "prices"] {
         installation
@@ -88,6 +93,7 @@ async fn the_database_of_0_6_0_is_migrated_with_every_row_and_every_job_is_expla
     let database = Database::empty("UTF8").await?;
     let installation = migrated(&database, "0.6.0", "applied 0122").await?;
     let states = explain_every_job(&installation, 51);
+    download_a_kept_file(&installation)?;
     assert!(states.contains("Completed") && states.contains("Queued"), "{states:?}");
     for bundle in ["bills", "dues", "halves", "orders", "pay", "prices"] {
         installation
@@ -104,6 +110,7 @@ async fn the_database_of_0_7_0_is_migrated_with_every_row_and_every_job_is_expla
     let database = Database::empty("UTF8").await?;
     let installation = migrated(&database, "0.7.0", "applied 0129").await?;
     let states = explain_every_job(&installation, 51);
+    download_a_kept_file(&installation)?;
     assert!(states.contains("Completed") && states.contains("Queued"), "{states:?}");
     for bundle in ["bills", "dues", "halves", "orders", "pay", "prices"] {
         installation
@@ -206,4 +213,18 @@ fn explain_every_job(installation: &Installation, expected: usize) -> BTreeSet<S
         story.json()["state"].as_str().unwrap().to_owned()
     };
     jobs.as_array().unwrap().iter().map(state).collect()
+}
+
+/// Downloads the largest kept file whose content the release has left in the database.
+fn download_a_kept_file(installation: &Installation) -> anyhow::Result<()> {
+    let stored = "SELECT job_id, encode(sha256, 'hex') FROM kept_files JOIN uploads ON uploads.id = upload_id
+                  JOIN export_jobs AS job ON job.id = job_id
+                  WHERE removed_at IS NULL AND NOT EXISTS (SELECT FROM export_jobs WHERE member_of = job.id)
+                  ORDER BY bytes DESC LIMIT 1";
+    let found = installation.ok(&format!("psql $DB -Atc \"{stored}\"")).stdout;
+    let (job, sha256) = found.trim().split_once('|').expect("the dump has a kept file");
+    installation.ok(&format!("waybill job download {job} --output kept"));
+    let content = std::fs::read(installation.path("kept"))?;
+    assert_eq!(Sha256(sha2::Sha256::digest(content).into()).to_string(), sha256);
+    Ok(())
 }
