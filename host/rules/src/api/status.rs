@@ -1,6 +1,6 @@
 //! Represents the reply of an API's status route as an observation of the final name, as for a file server.
 //!
-//! The released types of evidence have no variants for an API. So these facts are stored in an entry's kind, or as a
+//! The stored form of evidence has no variants for an API. So these facts are stored in an entry's kind, or as a
 //! fixed prefix of the reason why nothing was seen.
 
 use super::ApiRefusal;

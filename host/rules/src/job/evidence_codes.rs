@@ -1,7 +1,7 @@
 //! Codes for the facts in stored evidence on which a verdict depends.
 //!
-//! The released types of evidence have no field for a code, and version 0.3.0 recognizes each such fact by a fixed
-//! text. So the stored document has both. When it is read, the code decides if there is one, and otherwise the text
+//! The types of evidence have no field for a code, and documents that version 0.3.0 stored have only a fixed text for
+//! each such fact. New documents have both. When it is read, the code decides if there is one, and otherwise the text
 //! does.
 
 use serde_json::Value;
