@@ -1,6 +1,6 @@
 //! Turns a submitted form into a call of the API gateway, and renders the result.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Map, Value};
 use uuid::Uuid;
 use waybill_api::requests::fields::Done;
@@ -61,7 +61,7 @@ async fn for_each_job(
     input: &Map<String, Value>,
     key: &str,
     jobs: Vec<Uuid>,
-) -> Result<Markup> {
+) -> Result<Html> {
     const MOST_JOBS: usize = 500;
     if jobs.len() > MOST_JOBS {
         return Err(OperationError::invalid("select at most 500 jobs"));
@@ -150,7 +150,7 @@ fn period_bound(visit: &Visit<'_>, time: &str) -> String {
     Timestamp::try_from(time.to_owned()).map_or_else(|_| time.to_owned(), |at| zone.rfc_3339(at.0))
 }
 
-fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
+fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Html> {
     let field = |name| answer.get(name).and_then(Value::as_str).unwrap_or_default();
     let creations =
         [job_changes::CreateJob::ROUTE.name, job_changes::SendFile::ROUTE.name, periods::RunNow::ROUTE.name];
@@ -203,7 +203,7 @@ fn answer(visit: &Visit<'_>, route: &Route, answer: &Value) -> Result<Markup> {
     })
 }
 
-fn for_selected_rows(visit: &Visit<'_>, outcome: selected_rows::Outcome) -> Markup {
+fn for_selected_rows(visit: &Visit<'_>, outcome: selected_rows::Outcome) -> Html {
     html! {
         @if outcome.left_out > 0 { p.note.warn {
             "This leaves out " (words::counted(outcome.left_out as u64, "selected row")) " that the partner has not refused. Such a row still needs a decision, which its page explains."
@@ -216,12 +216,12 @@ fn for_selected_rows(visit: &Visit<'_>, outcome: selected_rows::Outcome) -> Mark
 }
 
 /// A plan's code goes into a hidden field, so that the request is refused if the facts change before the form is submitted.
-fn confirmation(done: &Done<Performed>, code: &str) -> Markup {
+fn confirmation(done: &Done<Performed>, code: &str) -> Html {
     html! { @if done.outcome == "DryRun" { input type="hidden" name="confirm" value=(code); } }
 }
 
 /// Shows the plan or the result of a verb such as retry or resend.
-fn verb(visit: &Visit<'_>, done: &Done<Performed>) -> Markup {
+fn verb(visit: &Visit<'_>, done: &Done<Performed>) -> Html {
     let Performed { plan, created_jobs, more, .. } = &done.about;
     let (is_plan, is_blocked) = (done.outcome == "DryRun", more.get("is_blocked") == Some(&true.into()));
     html! {
@@ -233,12 +233,12 @@ fn verb(visit: &Visit<'_>, done: &Done<Performed>) -> Markup {
     }
 }
 
-fn table_of<const N: usize>(columns: [&'static str; N], rows: impl Iterator<Item = [String; N]>) -> Markup {
+fn table_of<const N: usize>(columns: [&'static str; N], rows: impl Iterator<Item = [String; N]>) -> Html {
     Table::new(columns, rows.map(|row| row.map(|text| Cell::text(&text)))).markup("")
 }
 
 /// Lists the result for each job, beginning with the jobs that may still be sent.
-fn cancellations(visit: &Visit<'_>, sentence: &str, all: &bulk::Cancellations) -> Markup {
+fn cancellations(visit: &Visit<'_>, sentence: &str, all: &bulk::Cancellations) -> Html {
     let mut answers: Vec<_> = all.answers.iter().collect();
     answers.sort_by_key(|one| std::cmp::Reverse(one.effect));
     let is_clean = answers.iter().all(|one| one.effect == bulk::CancelEffect::NothingSent);
@@ -256,7 +256,7 @@ fn cancellations(visit: &Visit<'_>, sentence: &str, all: &bulk::Cancellations) -
 }
 
 /// Lists the result for each job of any other bulk action. Each answer has `job`, `delivery_key`, `outcome` and `sentence`.
-fn each_answer(visit: &Visit<'_>, sentence: &str, answers: &[Value]) -> Markup {
+fn each_answer(visit: &Visit<'_>, sentence: &str, answers: &[Value]) -> Html {
     let row = |one: &Value| {
         let field = |name| one.get(name).and_then(Value::as_str);
         let (job, sentence) = (field("job").unwrap_or_default(), field("sentence").unwrap_or_default());
@@ -272,7 +272,7 @@ fn each_answer(visit: &Visit<'_>, sentence: &str, answers: &[Value]) -> Markup {
     }
 }
 
-fn preview(visit: &Visit<'_>, preview: &Preview) -> Markup {
+fn preview(visit: &Visit<'_>, preview: &Preview) -> Html {
     html! {
         @for file in preview.files() {
             p { b { code { (file.name) } } small { (file.size()) ". Nothing was sent." } }
@@ -282,7 +282,7 @@ fn preview(visit: &Visit<'_>, preview: &Preview) -> Markup {
     }
 }
 
-fn kept_previews(visit: &Visit<'_>, previews: &Previews) -> Markup {
+fn kept_previews(visit: &Visit<'_>, previews: &Previews) -> Html {
     html! {
         (crate::pages::for_approver(visit, previews))
         @for file in &previews.files {
@@ -293,7 +293,7 @@ fn kept_previews(visit: &Visit<'_>, previews: &Previews) -> Markup {
     }
 }
 
-fn first_lines(visit: &Visit<'_>, lines: Option<&[String]>, has_more: bool, notes: &[String]) -> Markup {
+fn first_lines(visit: &Visit<'_>, lines: Option<&[String]>, has_more: bool, notes: &[String]) -> Html {
     html! {
         @if let Some(lines) = lines.filter(|lines| !lines.is_empty()) {
             pre.excerpt tabindex="0" role="group" aria-label="The first lines" {

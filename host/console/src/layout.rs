@@ -1,6 +1,6 @@
 //! The HTML layout around every page, and the static files that it loads.
 
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use waybill_api::requests::{audit, installation, job_changes, overview, row_lists};
 
 use crate::shown;
@@ -9,7 +9,7 @@ use crate::widgets::table::Table;
 
 pub(crate) struct Page {
     pub title: String,
-    pub body: Markup,
+    pub body: Html,
     /// How often the page's parts that are marked `data-live` are reloaded.
     pub refresh_seconds: Option<u8>,
     /// What `format=csv` downloads.
@@ -19,7 +19,7 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    pub fn new(title: impl Into<String>, body: Markup) -> Self {
+    pub fn new(title: impl Into<String>, body: Html) -> Self {
         Self { title: title.into(), body, refresh_seconds: None, table: None, csv: None }
     }
 
@@ -58,7 +58,7 @@ pub fn asset(name: &str) -> Option<(&'static str, &'static str)> {
 }
 
 /// A page for somebody who may not be signed in.
-pub fn plain_page(title: &str, body: &Markup) -> String {
+pub fn plain_page(title: &str, body: &Html) -> String {
     document(title, None, &html! { header.bar { (brand("/")) } main.narrow { h1 { (title) } (body) } })
 }
 
@@ -116,11 +116,11 @@ pub(crate) fn framed(visit: &Visit<'_>, path: &str, page: &Page) -> String {
     document(&page.title, visit.preferences.theme.as_deref(), &body)
 }
 
-fn brand(to: &str) -> Markup {
+fn brand(to: &str) -> Html {
     html! { a.brand href=(to) { img src="/assets/icon.svg" alt="" width="24" height="24"; "Waybill" } }
 }
 
-fn document(title: &str, theme: Option<&str>, body: &Markup) -> String {
+fn document(title: &str, theme: Option<&str>, body: &Html) -> String {
     let page = html! {
         (DOCTYPE)
         html lang="en" data-theme=[theme] {

@@ -74,7 +74,7 @@ impl<'a> Query<'a> {
             return Ok(Some(self.lacks("the file", &self.in_words(&missing), lookup)));
         }
         // The check of the labels has already reported a sample row without one.
-        let checks_labels = labels::first_unlabeled(&sample.files, self.name).await?.is_none();
+        let checks_labels = labels::first_unlabeled(self.runner, &sample.files, self.name).await?.is_none();
         if is_data && let Some(check) = self.with_nulls(&sample, checks_labels).await? {
             return Ok(Some(check));
         }
@@ -109,7 +109,7 @@ impl<'a> Query<'a> {
             if let Some(row) = missing.first().and_then(|row| in_words(*row)) {
                 return Ok(Some(self.lacks("the file", &row, "")));
             }
-            let unlabeled = labels::first_unlabeled(&trial.files, self.name).await?;
+            let unlabeled = labels::first_unlabeled(self.runner, &trial.files, self.name).await?;
             if let Some(row) = unlabeled.filter(|_| checks_labels).and_then(in_words) {
                 return Ok(Some(labels::unlabeled(self.name, &row)));
             }

@@ -64,7 +64,7 @@ pub(super) async fn check(runner: &CaseRunner, bless: bool) -> Result<Vec<Check>
     }
     checks.truncate(1);
     for (query, rows) in &case.rows {
-        if let Some(row) = first_unlabeled(&files, query).await? {
+        if let Some(row) = first_unlabeled(runner, &files, query).await? {
             let row = row_in_words(Some(row), Some(rows), rows::row_key(&runner.directory, query)?.as_deref());
             checks.push(unlabeled(query, &row));
         }

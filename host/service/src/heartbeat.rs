@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use waybill_broker::Nats;
-use waybill_plugin::{Bundle, Registry};
+use waybill_plugin::Registry;
 use waybill_rules::job::status::Role;
 use waybill_store::hosts::{self, HEARTBEAT, HostReport, HostRole, Refusals, RefusedProtection, Signer};
 use waybill_store::{Pool, SchemaError, StoreError};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Html;
-use maud::{Markup, html};
+use maud::html;
 use serde_json::Value;
 use waybill_api::{ENDPOINTS, Route};
 
@@ -44,7 +44,7 @@ pub(crate) async fn show(State(site): State<Arc<Site>>, headers: HeaderMap) -> R
     Ok(page("HTTP API", &body))
 }
 
-fn operation(route: &Route) -> Markup {
+fn operation(route: &Route) -> maud::Html {
     let operation =
         at(&DOCUMENT, &format!("/paths/~1v1{}/{}", route.path.replace('/', "~1"), route.method.to_lowercase()));
     html! {
@@ -71,7 +71,7 @@ fn operation(route: &Route) -> Markup {
     }
 }
 
-fn field(name: &str, required: bool, schema: &Value, place: &Value) -> Markup {
+fn field(name: &str, required: bool, schema: &Value, place: &Value) -> maud::Html {
     html! {
         tr {
             td { code { (name) } small { (prose(place)) @if !required { " optional" } } }
@@ -80,7 +80,7 @@ fn field(name: &str, required: bool, schema: &Value, place: &Value) -> Markup {
     }
 }
 
-fn kind(schema: &Value) -> Markup {
+fn kind(schema: &Value) -> maud::Html {
     html! {
         @if let Some((_, name)) = schema["$ref"].as_str().and_then(|to| to.rsplit_once('/')) {
             a href={ "#" (name) } { (name) } " "
@@ -104,7 +104,7 @@ fn kind(schema: &Value) -> Markup {
 }
 
 /// What is between backticks is code.
-fn prose(text: &Value) -> Markup {
+fn prose(text: &Value) -> maud::Html {
     html! {
         @for (index, part) in text.as_str().unwrap_or_default().split('`').enumerate() {
             @if index % 2 == 1 { code { (part) } } @else { (part) }

@@ -1,11 +1,11 @@
 //! HTML pages that are served outside the console, such as error pages.
 
 use axum::response::{Html, IntoResponse, Response};
-use maud::{Markup, html};
+use maud::html;
 
 use crate::problem::Problem;
 
-pub(crate) fn page(title: &str, body: &Markup) -> Html<String> {
+pub(crate) fn page(title: &str, body: &maud::Html) -> Html<String> {
     Html(waybill_console::plain_page(title, body))
 }
 

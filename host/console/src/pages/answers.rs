@@ -1,6 +1,6 @@
 //! The partners' answers: their list, the page of one, and their cards on the pages of a job and a destination.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use waybill_api::Operation as _;
 use waybill_api::requests::answers::{
@@ -136,7 +136,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
     Ok(Page::new(&answer.name, body).live(5))
 }
 
-async fn converted_text(visit: &Visit<'_>, answer: uuid::Uuid) -> Result<Markup> {
+async fn converted_text(visit: &Visit<'_>, answer: uuid::Uuid) -> Result<Html> {
     let input = serde_json::from_value(json!(DownloadAnswer { answer: answer.to_string(), text: true }))?;
     let lines = first_lines(visit.gateway.download(visit.call(DownloadAnswer::ROUTE.name, input)).await?).await;
     Ok(html! {
@@ -151,7 +151,7 @@ fn fetch(title: &str, destination: uuid::Uuid) -> Form {
 }
 
 /// The card of answers on a destination's page. It is empty unless the destination has a reader plugin for answers.
-pub(super) async fn of_destination(visit: &Visit<'_>, profile: &DestinationProfile) -> Result<Markup> {
+pub(super) async fn of_destination(visit: &Visit<'_>, profile: &DestinationProfile) -> Result<Html> {
     let Some(folder) = &profile.answers else { return Ok(html! {}) };
     let id = profile.summary.destination;
     let request = ListAnswers { destination: Some(id.to_string()), limit: Limit(LATEST), ..ListAnswers::default() };
@@ -169,7 +169,7 @@ pub(super) async fn of_destination(visit: &Visit<'_>, profile: &DestinationProfi
 }
 
 /// The card on the page of a job that has answers.
-pub(super) async fn of_job(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup> {
+pub(super) async fn of_job(visit: &Visit<'_>, job: &JobSummary) -> Result<Html> {
     let Some(standing) = job.standing.as_ref().filter(|one| one.result.is_some() || one.unmatched_parts > 0) else {
         return Ok(html! {});
     };
@@ -191,7 +191,7 @@ pub(super) async fn of_job(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup
     })
 }
 
-fn notices_button(visit: &Visit<'_>, answer: uuid::Uuid) -> Markup {
+fn notices_button(visit: &Visit<'_>, answer: uuid::Uuid) -> Html {
     html! {
         @if visit.may::<ListNotices>() {
             a.button href=(visit.link(&format!("/answers/{answer}/notices"), &[])) { "Show the records to review" }

@@ -1,7 +1,7 @@
 //! The top of the page of a job that awaits approval: the amounts, the buttons, and a comparison with the previous
 //! files.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use waybill_api::requests::kept_files::PreviewKeptFile;
 use waybill_operations::jobs::JobSummary;
@@ -23,7 +23,7 @@ const ALL_ROWS: u16 = u16::MAX;
 const FIRST_ROWS: usize = 5;
 
 /// It is empty unless the job's file waits for an approval.
-pub(super) async fn cards(visit: &Visit<'_>, job: &JobSummary, buttons: &Markup) -> Markup {
+pub(super) async fn cards(visit: &Visit<'_>, job: &JobSummary, buttons: &Html) -> Html {
     let Some(comparison) = &job.comparison else { return html! {} };
     let rows = match job.kept_files.last().filter(|last| last.has_rows) {
         Some(last) if visit.may::<PreviewKeptFile>() => {
@@ -39,7 +39,7 @@ pub(super) async fn cards(visit: &Visit<'_>, job: &JobSummary, buttons: &Markup)
 }
 
 /// The rows with the largest amounts. If there are no amounts, or not all rows are kept, they are the first rows.
-async fn first_rows(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup> {
+async fn first_rows(visit: &Visit<'_>, job: &JobSummary) -> Result<Html> {
     let request =
         PreviewKeptFile { job: job.job.to_string(), file: None, lines: Some(1), rows: Some(ALL_ROWS), encoding: None };
     let previews = visit.ask(request).await?;
@@ -69,7 +69,7 @@ async fn first_rows(visit: &Visit<'_>, job: &JobSummary) -> Result<Markup> {
 }
 
 /// What a preview shows before the first lines: the total, and the rows from which the file was built.
-pub(crate) fn for_approver(visit: &Visit<'_>, previews: &Previews) -> Markup {
+pub(crate) fn for_approver(visit: &Visit<'_>, previews: &Previews) -> Html {
     html! {
         @if let Some(comparison) = &previews.comparison { (total(visit, comparison)) }
         (payment_terms(previews))
@@ -81,7 +81,7 @@ pub(crate) fn for_approver(visit: &Visit<'_>, previews: &Previews) -> Markup {
     }
 }
 
-fn payment_terms(previews: &Previews) -> Markup {
+fn payment_terms(previews: &Previews) -> Html {
     let sentences = previews.payment_terms();
     html! { @if !sentences.is_empty() { p.payment-terms { (sentences.join(" ")) } } }
 }
@@ -96,7 +96,7 @@ fn column_order(columns: &[String], amount: Option<usize>) -> Vec<usize> {
     amount.into_iter().chain((0..columns.len()).filter(|at| Some(*at) != amount)).collect()
 }
 
-fn changed_rows(previews: &Previews, changes: &RowChanges, most: usize) -> Markup {
+fn changed_rows(previews: &Previews, changes: &RowChanges, most: usize) -> Html {
     let amount = amount_column(previews, &changes.query, &changes.columns);
     let mut order = column_order(&changes.columns, amount);
     // Columns with a change follow the amount, so that they are seen without scrolling.
@@ -125,7 +125,7 @@ fn row_table<'a>(
     columns: &[String],
     amount: Option<usize>,
     rows: impl Iterator<Item = &'a Vec<String>>,
-) -> Markup {
+) -> Html {
     let order = column_order(columns, amount);
     html! { div.row-table.amount-first[amount.is_some()] tabindex="0" role="group" aria-label=(title) { table {
         thead { tr { @for column in order.iter().filter_map(|at| columns.get(*at)) { th { (column) } } } }
@@ -133,16 +133,16 @@ fn row_table<'a>(
     } } }
 }
 
-pub(super) fn total(visit: &Visit<'_>, comparison: &Comparison) -> Markup {
+pub(super) fn total(visit: &Visit<'_>, comparison: &Comparison) -> Html {
     html! { @if let Some(total) = &comparison.total { p.headline { "Total: " (total) } } (warnings(visit, comparison)) }
 }
 
-fn warnings(visit: &Visit<'_>, comparison: &Comparison) -> Markup {
+fn warnings(visit: &Visit<'_>, comparison: &Comparison) -> Html {
     html! { @if comparison.is_unusual { p.note.warn { b { "This file is unusual. " } (prose(visit, &comparison.warnings.join(" "))) } } }
 }
 
 /// Amounts in different currencies cannot be compared, so each sum has bars of its own.
-fn beside_last_files(visit: &Visit<'_>, comparison: &Comparison) -> Markup {
+fn beside_last_files(visit: &Visit<'_>, comparison: &Comparison) -> Html {
     if comparison.files.earlier.is_empty() {
         return html! { p.faint { "There is no earlier file to compare it with." } };
     }
@@ -167,7 +167,7 @@ fn beside_last_files(visit: &Visit<'_>, comparison: &Comparison) -> Markup {
 /// The length of a bar, and the exact figure beside it.
 type Bar = (f64, String);
 
-fn levels(visit: &Visit<'_>, comparison: &Comparison, title: &str, bar: &dyn Fn(&Figures) -> Option<Bar>) -> Markup {
+fn levels(visit: &Visit<'_>, comparison: &Comparison, title: &str, bar: &dyn Fn(&Figures) -> Option<Bar>) -> Html {
     let (own, earlier) = (&comparison.files.own, &comparison.files.earlier);
     let all: Vec<_> = earlier.iter().chain([own]).filter_map(|one| Some(bar(&one.figures)?.0)).collect();
     let cells = |figures: &Figures, tone: &str| {

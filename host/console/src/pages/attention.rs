@@ -1,6 +1,6 @@
 //! The inbox: what needs a person, the worst first, each row with its one button.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use uuid::Uuid;
 use waybill_api::requests::installation::{AcknowledgeFindings, ListHosts};
@@ -34,7 +34,7 @@ pub(super) fn items<'a>(visit: &Visit<'_>, needs: &'a Attention) -> Vec<Item<'a>
 }
 
 /// It is empty if nothing needs a person.
-pub(super) async fn card(visit: &Visit<'_>, needs: &Attention) -> Result<Markup> {
+pub(super) async fn card(visit: &Visit<'_>, needs: &Attention) -> Result<Html> {
     let all = items(visit, needs);
     let (first, more) = all.split_at(all.len().min(SHOWN_AT_FIRST));
     let jobs: Vec<_> = first.iter().filter_map(|item| item.about.job()).collect();
@@ -54,7 +54,7 @@ pub(super) async fn card(visit: &Visit<'_>, needs: &Attention) -> Result<Markup>
     } })
 }
 
-fn row_with_action(visit: &Visit<'_>, item: &Item<'_>, all: &[JobAdvice]) -> Markup {
+fn row_with_action(visit: &Visit<'_>, item: &Item<'_>, all: &[JobAdvice]) -> Html {
     let own = &item.about.place().map_or_else(|| visit.clone(), |(tenant, _)| visit.within(tenant));
     let Some(job) = item.about.job() else {
         let form = form_without_job(item.about).filter(|form| form.is_allowed(own));
@@ -85,7 +85,7 @@ fn form_without_job(about: About<'_>) -> Option<Form> {
 }
 
 /// Without a `button`, the row gets one that leads to its page.
-fn row(visit: &Visit<'_>, item: &Item<'_>, amount: Option<&str>, button: Option<Markup>) -> Markup {
+fn row(visit: &Visit<'_>, item: &Item<'_>, amount: Option<&str>, button: Option<Html>) -> Html {
     let page = page_of(visit, item.about);
     let other_tenant =
         item.about.place().map(|(tenant, _)| tenant).filter(|tenant| visit.named_tenant() != Some(*tenant));

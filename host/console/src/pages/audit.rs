@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use waybill_api::ENDPOINTS;
 use waybill_api::requests::audit::ExportAudit;
 use waybill_api::requests::fields::Limit;
@@ -81,7 +81,7 @@ fn recorded_actions() -> Vec<&'static str> {
     actions
 }
 
-fn filters(visit: &Visit<'_>, chosen: &str) -> Markup {
+fn filters(visit: &Visit<'_>, chosen: &str) -> Html {
     let (actions, on) = (recorded_actions(), visit.parameter("on"));
     let is_offered = chosen == ALL_REQUESTS || actions.contains(&chosen) || audit::decisions_named(chosen).is_some();
     let mut months: Vec<_> =
@@ -114,7 +114,7 @@ fn filters(visit: &Visit<'_>, chosen: &str) -> Markup {
     }
 }
 
-fn total(entries: &[AuditEntry]) -> Markup {
+fn total(entries: &[AuditEntry]) -> Html {
     let rows_of = |one: &AuditEntry| Some(Rows { sums: one.sums.0.clone(), ..Rows::counted(one.rows?.unsigned_abs()) });
     let all: Rows = entries.iter().filter_map(rows_of).sum();
     let uncounted = entries.iter().filter(|one| one.rows.is_none()).count() as u64;

@@ -1,7 +1,7 @@
 //! A destination's balance: the rows that are owed now, and a bar that shows what the last comparison with the source
 //! database found.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use waybill_operations::row_words;
 use waybill_operations::words::counted;
 use waybill_store::rows::owed::{BalanceFigures, RecordSummary, RowStanding};
@@ -13,7 +13,7 @@ use crate::widgets::text::{number, prose, recent};
 /// A query has a bar for each set of its parameters. Further bars are folded away.
 const SHOWN_AT_FIRST: usize = 3;
 
-pub(super) fn picture(visit: &Visit<'_>, record: &RecordSummary) -> Markup {
+pub(super) fn picture(visit: &Visit<'_>, record: &RecordSummary) -> Html {
     let all = &record.balance_figures;
     let (first, more) = all.split_at(all.len().min(SHOWN_AT_FIRST));
     let refused = (record.refused > 0).then_some(("refused by the partner", record.refused));
@@ -36,7 +36,7 @@ pub(super) fn picture(visit: &Visit<'_>, record: &RecordSummary) -> Markup {
     }
 }
 
-fn bar(visit: &Visit<'_>, figures: &BalanceFigures, checked: &Markup, is_named: bool) -> Markup {
+fn bar(visit: &Visit<'_>, figures: &BalanceFigures, checked: &Html, is_named: bool) -> Html {
     let shares = || figures.shares.iter().filter(|share| share.rows > 0);
     html! {
         @if !figures.shares.is_empty() { figure.balance {

@@ -1,6 +1,6 @@
 //! The charts: how many jobs are in each state, how long they take, and each partner's rows and delays.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use waybill_api::requests::overview::{Period, ShowStatistics};
 use waybill_operations::words::counted;
 use waybill_rules::zone::Zone;
@@ -57,7 +57,7 @@ fn slot(period: Period, start: Timestamp, zone: &Zone) -> Slot {
     Slot { label: written(label), tick: tick.map(written) }
 }
 
-fn counts(visit: &Visit<'_>, statistics: &Statistics, since: &str) -> Markup {
+fn counts(visit: &Visit<'_>, statistics: &Statistics, since: &str) -> Html {
     let start = statistics.intervals.first().map(|first| visit.preferences.zone.at(first.start.0));
     let start = start.map_or(since.to_owned(), |start| start.strftime("%Y-%m-%dT%R").to_string());
     let tile = |name: &str, states: &[&str], is_open: bool| {
@@ -91,7 +91,7 @@ fn counts(visit: &Visit<'_>, statistics: &Statistics, since: &str) -> Markup {
 }
 
 /// `step` is the time that one bar covers.
-fn charts(intervals: &[Interval], slots: &[Slot], step: &str) -> Markup {
+fn charts(intervals: &[Interval], slots: &[Slot], step: &str) -> Html {
     let series = |name, tone, value: &dyn Fn(&Interval) -> Option<f64>| Series {
         name,
         tone,
@@ -116,7 +116,7 @@ fn charts(intervals: &[Interval], slots: &[Slot], step: &str) -> Markup {
     }
 }
 
-fn partners(visit: &Visit<'_>, all: &[DestinationStatistics], labels: &[String]) -> Markup {
+fn partners(visit: &Visit<'_>, all: &[DestinationStatistics], labels: &[String]) -> Html {
     let label = |at: usize| labels.get(at).map_or("", String::as_str);
     let row = |partner: &DestinationStatistics| {
         let own = || partner.intervals.iter();

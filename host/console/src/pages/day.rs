@@ -2,7 +2,7 @@
 
 use jiff::ToSpan as _;
 use jiff::civil::Date;
-use maud::{Markup, html};
+use maud::{Html, html};
 use uuid::Uuid;
 use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::fields::{self, Limit};
@@ -89,7 +89,7 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
     Ok(Page::new(title, body).live(if visit.spans_tenants && visit.tenants.len() > 20 { 30 } else { 5 }))
 }
 
-fn other_days(visit: &Visit<'_>, shown: Date, today: Date) -> Markup {
+fn other_days(visit: &Visit<'_>, shown: Date, today: Date) -> Html {
     let destination = visit.parameter("destination").unwrap_or_default();
     let link = |day: Date| {
         let date = if day == today { String::new() } else { day.to_string() };
@@ -115,7 +115,7 @@ fn other_days(visit: &Visit<'_>, shown: Date, today: Date) -> Markup {
     }
 }
 
-fn summary(day: &Day) -> Markup {
+fn summary(day: &Day) -> Html {
     // In the order of the headline: what went wrong, what is delivered, and then the rest.
     let mut counts = Vec::from_iter(&day.counts);
     counts.sort_by_key(|(state, _)| (!state.needs_person(), **state != FileState::Delivered, Badge::of(**state).tone));

@@ -1,7 +1,7 @@
 //! The evidence for a delivery: the expected file beside what was under its name before and after the upload, and who
 //! observed each.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use waybill_api::requests::job_reads::{JobHistory, RecordedEvent};
 use waybill_rules::job::evidence::{Answer, Evidence};
 use waybill_rules::job::evidence_codes;
@@ -11,7 +11,7 @@ use waybill_rules::zone::Zone;
 use crate::visit::Visit;
 use crate::widgets::text::{number, prose, times};
 
-pub(super) fn section(visit: &Visit<'_>, history: &JobHistory, zone: Option<&Zone>) -> Markup {
+pub(super) fn section(visit: &Visit<'_>, history: &JobHistory, zone: Option<&Zone>) -> Html {
     let Some(authorized) = history.events.iter().find(|event| event.kind == "DeliveryAuthorized") else {
         return html! { p.empty { "There is no record that this job started an upload, so there is nothing to compare." } };
     };
@@ -66,7 +66,7 @@ pub(super) fn section(visit: &Visit<'_>, history: &JobHistory, zone: Option<&Zon
     }
 }
 
-fn listing(look: &Listing, history: &JobHistory) -> Markup {
+fn listing(look: &Listing, history: &JobHistory) -> Html {
     let mark =
         |same: bool| html! { " " @if same { span.badge.good { "same" } } @else { span.badge.bad { "differs" } } };
     html! {

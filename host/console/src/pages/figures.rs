@@ -1,6 +1,6 @@
 //! The figures with which a job's page begins, and how any figure leads to its rows.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use waybill_api::requests::row_lists::ListRefusedRows;
 use waybill_operations::explain::Story;
 use waybill_operations::figures::Figure;
@@ -16,7 +16,7 @@ pub(super) fn are_shown(story: &Story) -> bool {
     !story.refusals.is_empty() || story.standing.as_ref().is_some_and(|standing| standing.accepted_rows > Some(0))
 }
 
-pub(super) fn of_job(visit: &Visit<'_>, story: &Story) -> Markup {
+pub(super) fn of_job(visit: &Visit<'_>, story: &Story) -> Html {
     let filter = format!("job:{}", story.job);
     let of = |figure| Figure::of_refusals(&story.refusals, figure);
     let others = [
@@ -42,7 +42,7 @@ pub(super) fn of_job(visit: &Visit<'_>, story: &Story) -> Markup {
 }
 
 /// Only what the partner has said is counted, as in the statement.
-fn accepted(visit: &Visit<'_>, story: &Story) -> Markup {
+fn accepted(visit: &Visit<'_>, story: &Story) -> Html {
     let standing = story.standing.as_ref();
     let is_refused = standing.is_none_or(|standing| standing.result == Some(AnswerResult::Refused));
     let rows = if is_refused { Some(0) } else { standing.and_then(|standing| standing.accepted_rows) };
@@ -56,7 +56,7 @@ fn accepted(visit: &Visit<'_>, story: &Story) -> Markup {
 }
 
 /// An amount above its number of rows. With the `filter` that finds their files, it links to the table of those rows.
-pub(super) fn linked(visit: &Visit<'_>, figure: &Figure, filter: Option<&str>) -> Markup {
+pub(super) fn linked(visit: &Visit<'_>, figure: &Figure, filter: Option<&str>) -> Html {
     let shown = html! {
         @if figure.amount.is_empty() { (figure.counted()) } @else {
             @for part in figure.amount.split_inclusive(" + ") { span.amount { (part) } wbr; }

@@ -1,6 +1,6 @@
 //! The cards that show the findings of `waybill doctor`, and the status of the mail and chat channels.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use waybill_api::requests::installation::AcknowledgeFindings;
 use waybill_api::requests::notifications::TestChannel;
@@ -14,7 +14,7 @@ use crate::widgets::text::{prose, time};
 /// How many findings are listed for one check. The home page lists all affected files.
 const MOST_FINDINGS: usize = 10;
 
-pub(super) fn findings(visit: &Visit<'_>, checks: &[Diagnosis]) -> Markup {
+pub(super) fn findings(visit: &Visit<'_>, checks: &[Diagnosis]) -> Html {
     let name = |check: &Diagnosis| check.check.code().replace('_', " ");
     let body = html! {
         @if checks.iter().all(|check| check.findings.is_empty() && check.acknowledged.is_empty()) { p.note.good { "All checks pass." } }
@@ -50,7 +50,7 @@ fn acknowledge(check: &Diagnosis) -> Form {
         .reason()
 }
 
-pub(super) fn channels(visit: &Visit<'_>, names: &[String]) -> Markup {
+pub(super) fn channels(visit: &Visit<'_>, names: &[String]) -> Html {
     let test = |name| {
         Form::new::<TestChannel>("Send a test message", json!({ "name": name }))
             .means("All recipients of this channel get it.")

@@ -1,6 +1,6 @@
 //! The page of one job: its figures, one headline, the last decision of a person, and its rows. The rest is collapsed.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use waybill_api::requests::destinations::{ListDestinations, ShowDestination};
 use waybill_api::requests::job_reads::{DownloadHistory, ExplainJob, JobHistory, ListJobs};
 use waybill_operations::destination_profile::DestinationProfile;
@@ -99,7 +99,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
 }
 
 /// The delivery's key figure: its amount, or else its row count, or else its size.
-fn figure(job: &JobSummary) -> Markup {
+fn figure(job: &JobSummary) -> Html {
     let amount = job.keyed_rows.as_ref().and_then(|rows| row_words::total(&rows.sums));
     let kept = job.kept_files.last();
     let (rows, file) = match job.set.as_ref().filter(|set| set.job == job.job) {
@@ -118,7 +118,7 @@ fn figure(job: &JobSummary) -> Markup {
 }
 
 /// The headline with its notes, the last decision and the recommended action. The colour only repeats the words.
-fn verdict(visit: &Visit<'_>, story: &Story, actions: &Actions<'_>, tone: Tone) -> Markup {
+fn verdict(visit: &Visit<'_>, story: &Story, actions: &Actions<'_>, tone: Tone) -> Html {
     let receipt = story.receipt.as_ref().filter(|receipt| receipt.sentence == story.headline);
     let delivered = receipt.map(DeliveryReceipt::without_path);
     let refusal = receipt.and_then(|receipt| refusal_of_rows(story, &receipt.destination_name));
@@ -177,13 +177,13 @@ fn refusal_of_rows(story: &Story, partner: &str) -> Option<String> {
 }
 
 /// A part that shows only its title until it is opened. Its id keeps it open when the page is refreshed.
-fn folded(id: &str, title: &str, body: &Markup) -> Markup {
+fn folded(id: &str, title: &str, body: &Html) -> Html {
     html! { details id=(id) { summary { (title) } div.stack { (body) } } }
 }
 
 /// Shows advice that contains a text for the partner. Only the part between the quotes is meant for them, so only that
 /// part can be copied.
-fn to_the_partner(visit: &Visit<'_>, text: &str) -> Markup {
+fn to_the_partner(visit: &Visit<'_>, text: &str) -> Html {
     let Some((before, (words, after))) =
         text.split_once('"').and_then(|(before, rest)| Some((before, rest.rsplit_once('"')?)))
     else {
@@ -192,7 +192,7 @@ fn to_the_partner(visit: &Visit<'_>, text: &str) -> Markup {
     html! { p { (prose(visit, before)) } (copyable(words)) p { (prose(visit, after)) } }
 }
 
-fn details(visit: &Visit<'_>, job: &JobSummary, story: &Story, destination: &DestinationProfile) -> Markup {
+fn details(visit: &Visit<'_>, job: &JobSummary, story: &Story, destination: &DestinationProfile) -> Html {
     let delivered =
         story.receipt.as_ref().filter(|receipt| receipt.job == job.job).and_then(|receipt| receipt.delivered_at);
     html! {
@@ -219,7 +219,7 @@ fn details(visit: &Visit<'_>, job: &JobSummary, story: &Story, destination: &Des
     }
 }
 
-fn technical_details(visit: &Visit<'_>, job: &JobSummary, story: &Story) -> Markup {
+fn technical_details(visit: &Visit<'_>, job: &JobSummary, story: &Story) -> Html {
     let receipt = story.receipt.as_ref().filter(|receipt| receipt.job == job.job);
     html! {
         dl {
@@ -239,7 +239,7 @@ fn technical_details(visit: &Visit<'_>, job: &JobSummary, story: &Story) -> Mark
     }
 }
 
-fn timeline(visit: &Visit<'_>, lines: &[Line], zone: Option<&Zone>) -> Markup {
+fn timeline(visit: &Visit<'_>, lines: &[Line], zone: Option<&Zone>) -> Html {
     html! {
         ol.timeline {
             @for (index, line) in lines.iter().enumerate() {
@@ -253,7 +253,7 @@ fn timeline(visit: &Visit<'_>, lines: &[Line], zone: Option<&Zone>) -> Markup {
     }
 }
 
-fn requests(visit: &Visit<'_>, history: &JobHistory) -> Markup {
+fn requests(visit: &Visit<'_>, history: &JobHistory) -> Html {
     let rows = history.requests.iter().map(|one| {
         [
             Cell::time(visit, one.recorded_at),

@@ -1,6 +1,6 @@
 //! Shows the steps of a job's explanation as buttons. `waybill_operations` decides which steps are possible.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use uuid::Uuid;
 use waybill_api::requests::fields::job_tag;
@@ -61,7 +61,7 @@ impl Actions<'_> {
     }
 
     /// The advice, with the one button that carries it out, and the way out for a file that is no longer needed.
-    pub fn recommended(&self) -> Markup {
+    pub fn recommended(&self) -> Html {
         let recommended = self.story.recommended.as_ref();
         if let Some(recommended) = recommended.filter(|_| self.is_decided_by_row()) {
             return html! { div.advice { p { (prose(self.visit, &recommended.advice)) } } };
@@ -96,7 +96,7 @@ impl Actions<'_> {
     }
 
     /// The buttons for a delivered file that the partner cannot find.
-    pub fn if_lost(&self) -> Markup {
+    pub fn if_lost(&self) -> Html {
         let steps: Vec<_> = self.story.next.iter().filter(|step| self.is_for_lost_file(step)).collect();
         html! { @if !steps.is_empty() { div.advice.if-lost {
             p.faint { "If the partner cannot find the file:" }
@@ -122,7 +122,7 @@ impl Actions<'_> {
     }
 
     /// Every possible step that has no button elsewhere on the page.
-    pub fn others(&self) -> Markup {
+    pub fn others(&self) -> Html {
         // The recommended retry has no dialog, so it is listed too if its dialog has a choice.
         let recommended = self
             .story
@@ -152,7 +152,7 @@ impl Actions<'_> {
         }
     }
 
-    fn button(&self, action: &Action, means: &str) -> Markup {
+    fn button(&self, action: &Action, means: &str) -> Html {
         let is_held = self.story.next.iter().any(|step| step.action == Some(Action::AcceptLoss));
         match (action, form(&self.offer(), action, is_held)) {
             // A look changes nothing at the partner, and the page shows what it finds.
@@ -166,7 +166,7 @@ impl Actions<'_> {
     }
 
     /// A button that acts without a dialog.
-    fn at_once(&self, id: &str, form: &Form) -> Markup {
+    fn at_once(&self, id: &str, form: &Form) -> Html {
         html! { div.action id=(id) data-direct { (form.inline(self.visit)) } }
     }
 }
@@ -181,7 +181,7 @@ fn has_refused_rows_to_review(offer: &Offer<'_>) -> bool {
 }
 
 /// The one button of a job's row in the inbox. `None` if the person has to see the job's page first.
-pub(super) fn in_a_row(visit: &Visit<'_>, advice: &JobAdvice, title: &str) -> Option<Markup> {
+pub(super) fn in_a_row(visit: &Visit<'_>, advice: &JobAdvice, title: &str) -> Option<Html> {
     let JobAdvice { job, recommended, next, .. } = advice;
     let offer = Offer { visit, job, recommended: recommended.as_ref(), next, destinations: &[] };
     let recommended = offer.recommended.and_then(|one| Some((&one.advice, one.action.as_ref()?)));
@@ -241,7 +241,7 @@ fn decision(form: Form) -> Form {
 }
 
 /// The script unfolds these fields if the form's plan asks for one, or is refused.
-fn rarely_needed(fields: &Markup) -> Markup {
+fn rarely_needed(fields: &Html) -> Html {
     html! { details { summary { "More options" } div.fields { (fields) } } }
 }
 

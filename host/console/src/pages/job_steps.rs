@@ -1,6 +1,6 @@
 //! The line of steps on a job's page: built, approved, delivered, accepted. It has only the steps that apply.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::explain::{DeliveryState, Story};
 use waybill_operations::jobs::JobSummary;
@@ -34,7 +34,7 @@ impl Step {
     }
 }
 
-pub(super) fn line(visit: &Visit<'_>, job: &JobSummary, story: &Story, destination: &DestinationProfile) -> Markup {
+pub(super) fn line(visit: &Visit<'_>, job: &JobSummary, story: &Story, destination: &DestinationProfile) -> Html {
     let steps = [
         Some(built(job, story, destination)),
         approved(job, destination),

@@ -1,6 +1,6 @@
 //! The page that lists and searches jobs, with actions on the selected jobs and on all that were found.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use waybill_api::requests::bulk::CancelJobs;
 use waybill_api::requests::destinations::ListDestinations;
@@ -222,14 +222,14 @@ fn remark(job: &JobSummary) -> Option<String> {
     job.alert.clone().or(answer).or(job.awaits_standing_order.then(|| "It will be retried automatically.".to_owned()))
 }
 
-pub(super) fn search_box(visit: &Visit<'_>, destinations: &[DestinationSummary]) -> Markup {
+pub(super) fn search_box(visit: &Visit<'_>, destinations: &[DestinationSummary]) -> Html {
     let texts = ("Search jobs", "A row, key or file name, or partner:NAME state:failed on:tuesday");
     let search = visit.parameter("q").unwrap_or_default();
     search_field(visit, visit.jobs_path(), texts, &search, &search::completions(destinations))
 }
 
 /// Other searches that may have been meant.
-pub(super) fn elsewhere(visit: &Visit<'_>, search: &str, destinations: &[DestinationSummary]) -> Markup {
+pub(super) fn elsewhere(visit: &Visit<'_>, search: &str, destinations: &[DestinationSummary]) -> Html {
     let encoded: String = url::form_urlencoded::byte_serialize(search.as_bytes()).collect();
     html! {
         div.buttons {

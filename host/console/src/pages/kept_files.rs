@@ -1,6 +1,6 @@
 //! The kept file of a job, or the files of its set, on the job's page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use uuid::Uuid;
 use waybill_api::requests::holds::ApproveJob;
@@ -19,7 +19,7 @@ use crate::widgets::text::{prose, time};
 
 const PREVIEWED_LINES: u8 = 20;
 
-pub(super) fn card(visit: &Visit<'_>, job: &JobSummary) -> Markup {
+pub(super) fn card(visit: &Visit<'_>, job: &JobSummary) -> Html {
     let Some(last) = job.kept_files.last() else { return html! {} };
     let set = job.set.as_ref().filter(|_| job.kept_files.len() > 1);
     html! {
@@ -89,14 +89,14 @@ pub(super) fn resend(known: Value, is_set: bool) -> Form {
     Form::new::<Resend>("Resend", known).reason().with(name).with(super::rows::anyway())
 }
 
-fn facts(file: &KeptFileSummary) -> Markup {
+fn facts(file: &KeptFileSummary) -> Html {
     html! {
         dt { "Name" } dd { code { (file.name) } }
         dt { "Size" } dd { (file.size()) }
     }
 }
 
-fn table(visit: &Visit<'_>, job: &JobSummary) -> Markup {
+fn table(visit: &Visit<'_>, job: &JobSummary) -> Html {
     let row = |file: &KeptFileSummary| {
         let means = sentence(&format!(
             "only {} is sent again, with the same bytes. If the partner has processed it already, they get it twice",
@@ -124,7 +124,7 @@ fn preview(title: &str, known: Value) -> Form {
     Form::new::<PreviewKeptFile>(title, known).sent_on_opening()
 }
 
-fn downloads(visit: &Visit<'_>, job: &JobSummary, file: &KeptFileSummary) -> Markup {
+fn downloads(visit: &Visit<'_>, job: &JobSummary, file: &KeptFileSummary) -> Html {
     let link = |clear_text| {
         visit.link(&format!("/v1/jobs/{}/download", job.job), &[("file", &file.name), ("clear_text", clear_text)])
     };

@@ -1,6 +1,6 @@
 //! The fields in which a person gives the parameters of a destination's query.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_rules::schedule::PERIOD;
 
@@ -14,7 +14,7 @@ pub(super) fn uses_period(profile: &DestinationProfile) -> bool {
 }
 
 /// A field for each parameter of the query. Where a plugin may read others too, they can be added by name.
-pub(super) fn fields(profile: &DestinationProfile) -> Markup {
+pub(super) fn fields(profile: &DestinationProfile) -> Html {
     let (used, is_required) = (used(profile), profile.required_parameters.is_some());
     let bounds = PERIOD.into_iter().zip(["Period from", "Period until"]);
     let others: Option<Vec<&str>> = profile

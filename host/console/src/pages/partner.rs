@@ -1,7 +1,7 @@
 //! The page of one destination, in tabs. The first tab shows what needs attention, the share of files that were on
 //! time, the balance and the latest deliveries.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::fields::Limit;
@@ -67,7 +67,7 @@ fn tabs_of(profile: &DestinationProfile) -> impl Iterator<Item = (&'static str, 
     .flatten()
 }
 
-pub(super) fn tabs(visit: &Visit<'_>, profile: &DestinationProfile, current: &str) -> Markup {
+pub(super) fn tabs(visit: &Visit<'_>, profile: &DestinationProfile, current: &str) -> Html {
     let destination = profile.summary.destination;
     html! {
         nav.page-tabs aria-label="This partner" {
@@ -79,7 +79,7 @@ pub(super) fn tabs(visit: &Visit<'_>, profile: &DestinationProfile, current: &st
     }
 }
 
-async fn overview(visit: &Visit<'_>, profile: &DestinationProfile, schedules: &[ScheduleSummary]) -> Result<Markup> {
+async fn overview(visit: &Visit<'_>, profile: &DestinationProfile, schedules: &[ScheduleSummary]) -> Result<Html> {
     let (summary, destination) = (&profile.summary, Some(profile.summary.destination.to_string()));
     let time_zone = Some(visit.preferences.zone.name().to_owned());
     let (jobs, last_days, needs) = futures::try_join!(
@@ -107,7 +107,7 @@ async fn overview(visit: &Visit<'_>, profile: &DestinationProfile, schedules: &[
     })
 }
 
-fn balance(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
+fn balance(visit: &Visit<'_>, profile: &DestinationProfile) -> Html {
     let (record, destination) = (&profile.record_of_rows, profile.summary.destination);
     let check = Form::new::<BalanceRows>("Balance now", json!({ "destination": destination }))
         .means("Waybill compares its ledger of sent rows with your database. Nothing is sent.");
@@ -120,7 +120,7 @@ fn balance(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
     )
 }
 
-fn on_time(visit: &Visit<'_>, last: &LastDays) -> Markup {
+fn on_time(visit: &Visit<'_>, last: &LastDays) -> Html {
     let counts = last.punctuality.unwrap_or_default();
     card(
         "Files on time",
@@ -142,7 +142,7 @@ fn on_time(visit: &Visit<'_>, last: &LastDays) -> Markup {
     )
 }
 
-fn schedule(visit: &Visit<'_>, profile: &DestinationProfile, all: &[ScheduleSummary], runs: &[Markup]) -> Markup {
+fn schedule(visit: &Visit<'_>, profile: &DestinationProfile, all: &[ScheduleSummary], runs: &[Html]) -> Html {
     card(
         "Schedule",
         &html! {

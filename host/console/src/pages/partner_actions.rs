@@ -1,6 +1,6 @@
 //! The buttons of a destination's page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use waybill_api::requests::destinations::{PauseDestination, RetireDestination};
 use waybill_api::requests::partners::{CheckServer, PreviewFile};
@@ -27,8 +27,8 @@ pub(super) fn main(
     visit: &Visit<'_>,
     profile: &DestinationProfile,
     schedules: &[ScheduleSummary],
-    run_now: &[Markup],
-) -> Markup {
+    run_now: &[Html],
+) -> Html {
     let summary = &profile.summary;
     let preview = Form::new::<PreviewFile>("Preview", known(profile))
         .means(
@@ -44,14 +44,14 @@ pub(super) fn main(
     }
 }
 
-pub(super) fn pause(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
+pub(super) fn pause(visit: &Visit<'_>, profile: &DestinationProfile) -> Html {
     let form = Form::new::<PauseDestination>("Disable", known(profile))
         .means("New and queued jobs wait until someone resumes this partner. Running jobs continue.")
         .reason();
     html! { @if profile.summary.status != DISABLED { (form.button(visit)) } }
 }
 
-pub(super) fn retire(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
+pub(super) fn retire(visit: &Visit<'_>, profile: &DestinationProfile) -> Html {
     let form = Form::new::<RetireDestination>("Retire", known(profile))
         .means(
             "Retiring a partner stops its schedules, refuses new jobs and hides it from lists. Anything still \
@@ -63,7 +63,7 @@ pub(super) fn retire(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
 }
 
 /// The buttons that make a destination ready again.
-pub(super) fn remedies(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
+pub(super) fn remedies(visit: &Visit<'_>, profile: &DestinationProfile) -> Html {
     if profile.summary.status == waybill_operations::destinations::REFUSED {
         return html! {};
     }
@@ -81,7 +81,7 @@ pub(super) fn remedies(visit: &Visit<'_>, profile: &DestinationProfile) -> Marku
     html! { (check(visit, profile)) @if !["query fails", "jobs wait"].contains(&profile.summary.status.as_str()) { (resume.button(visit)) } }
 }
 
-pub(super) fn check(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
+pub(super) fn check(visit: &Visit<'_>, profile: &DestinationProfile) -> Html {
     Form::new::<CheckServer>("Check the server", known(profile))
         .means("A host logs in, writes a few scratch files under temporary names, and removes them again.")
         .button(visit)
@@ -92,7 +92,7 @@ pub(super) async fn run_now_buttons(
     visit: &Visit<'_>,
     profile: &DestinationProfile,
     schedules: &[ScheduleSummary],
-) -> Result<Vec<Markup>> {
+) -> Result<Vec<Html>> {
     let mut buttons = Vec::new();
     for one in schedules.iter().filter(|one| !one.removed) {
         buttons.push(run_now(visit, profile, Some(&one.name)).await?);
@@ -104,7 +104,7 @@ pub(super) async fn run_now_buttons(
 }
 
 /// The dialog says what will be in the file, as a dry run has found it. The request then names that period.
-async fn run_now(visit: &Visit<'_>, profile: &DestinationProfile, schedule: Option<&String>) -> Result<Markup> {
+async fn run_now(visit: &Visit<'_>, profile: &DestinationProfile, schedule: Option<&String>) -> Result<Html> {
     if !visit.may::<RunNow>() {
         return Ok(Form::new::<RunNow>(RUN_NOW, known(profile)).button(visit));
     }
@@ -126,7 +126,7 @@ async fn run_now(visit: &Visit<'_>, profile: &DestinationProfile, schedule: Opti
 }
 
 /// A button whose dialog only says why nothing can be run now.
-fn not_possible(visit: &Visit<'_>, why: OperationError) -> Markup {
+fn not_possible(visit: &Visit<'_>, why: OperationError) -> Html {
     html! { div.action {
         button data-open aria-haspopup="dialog" { (RUN_NOW) "…" }
         div hidden { h2 { (RUN_NOW) } div.fields { (refusal(visit, why)) div.buttons { button type="button" data-close { "Close" } } } }

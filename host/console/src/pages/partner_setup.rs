@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use waybill_api::requests::partners::ShowSetup;
 use waybill_api::requests::replacements::{GiveStandingOrder, ShowStandingOrder};
@@ -21,7 +21,7 @@ use crate::widgets::{card, findings};
 /// Only a worker knows the bundle. The rest of the tab does not wait longer than this for one.
 const SETUP_WITHIN: Duration = Duration::from_secs(6);
 
-pub(super) async fn tab(visit: &Visit<'_>, profile: &DestinationProfile) -> Result<Markup> {
+pub(super) async fn tab(visit: &Visit<'_>, profile: &DestinationProfile) -> Result<Html> {
     let id = profile.summary.destination.to_string();
     let counter = if profile.numbered {
         Some(visit.ask(ShowSerial { destination: id.clone(), date: None }).await?)
@@ -71,7 +71,7 @@ const fn protects_file(key: &KeyFacts) -> bool {
     matches!(key.purpose, KeyPurpose::Encryption | KeyPurpose::Signing | KeyPurpose::Openpgp | KeyPurpose::ZipPassword)
 }
 
-fn file(profile: &DestinationProfile, setup: Option<&DestinationSetup>, visit: &Visit<'_>) -> Markup {
+fn file(profile: &DestinationProfile, setup: Option<&DestinationSetup>, visit: &Visit<'_>) -> Html {
     let name = setup.and_then(|setup| setup.file_name.as_ref()).unwrap_or(&profile.final_name);
     let queries = setup.and_then(|setup| setup.queries.as_ref());
     html! {
@@ -94,7 +94,7 @@ fn file(profile: &DestinationProfile, setup: Option<&DestinationSetup>, visit: &
     }
 }
 
-fn server(profile: &DestinationProfile, setup: Option<&DestinationSetup>, visit: &Visit<'_>) -> Markup {
+fn server(profile: &DestinationProfile, setup: Option<&DestinationSetup>, visit: &Visit<'_>) -> Html {
     let address =
         setup.map_or(Some(&profile.server).filter(|server| *server != "file://"), |setup| setup.server.as_ref());
     html! { dl.facts {
@@ -108,7 +108,7 @@ fn server(profile: &DestinationProfile, setup: Option<&DestinationSetup>, visit:
     } }
 }
 
-fn key_row(visit: &Visit<'_>, key: &KeyFacts) -> Markup {
+fn key_row(visit: &Visit<'_>, key: &KeyFacts) -> Html {
     html! {
         dt { (key.purpose.label()) }
         dd {
@@ -126,7 +126,7 @@ fn key_row(visit: &Visit<'_>, key: &KeyFacts) -> Markup {
 }
 
 /// The findings are folded away unless one of them contradicts the contract.
-fn last_check(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
+fn last_check(visit: &Visit<'_>, profile: &DestinationProfile) -> Html {
     let Some(check) = &profile.check else { return html! { p.faint { "Not checked since its last change." } } };
     let against = check.contradictions().count() as u64;
     html! {
@@ -144,7 +144,7 @@ fn last_check(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
     }
 }
 
-fn files_to_edit(profile: &DestinationProfile, setup: Option<&DestinationSetup>) -> Markup {
+fn files_to_edit(profile: &DestinationProfile, setup: Option<&DestinationSetup>) -> Html {
     let (destinations, partner) =
         setup.map_or(("destinations.toml", "partner.toml"), |setup| (&setup.destinations_file, &setup.partner_file));
     html! {

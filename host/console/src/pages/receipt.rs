@@ -1,6 +1,6 @@
 //! The receipt of a delivery, as a page to print for the partner or an auditor.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use waybill_api::requests::job_reads::ShowReceipt;
 use waybill_operations::explain::DeliveryReceipt;
 
@@ -24,7 +24,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
 }
 
 /// The receipt's sentence. Its warnings are copied with it.
-pub(super) fn sentence(receipt: &DeliveryReceipt) -> Markup {
+pub(super) fn sentence(receipt: &DeliveryReceipt) -> Html {
     html! {
         div.copyable {
             blockquote {

@@ -1,6 +1,6 @@
 //! Shows the recovery plan after a database restore, inside the form that applies it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use waybill_api::requests::fields::Done;
 use waybill_api::requests::recovery::RecoverDatabase;
@@ -22,7 +22,7 @@ pub(super) fn form() -> Form {
 }
 
 /// Renders the plan. It appears inside the form, so its confirmation checkbox is submitted with the next request.
-pub(crate) fn plan(visit: &Visit<'_>, done: &Done<RecoveryPlan>) -> Markup {
+pub(crate) fn plan(visit: &Visit<'_>, done: &Done<RecoveryPlan>) -> Html {
     let (plan, deliveries) = (&done.about, &done.about.evidence.deliveries);
     let latest = deliveries.iter().rev().take(MOST_SHOWN).map(|one| delivery_cells(one).map(|text| Cell::text(&text)));
     html! {

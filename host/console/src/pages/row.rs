@@ -1,6 +1,6 @@
 //! The page of one row.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use waybill_api::requests::row_lists::ReadRowValues;
 use waybill_api::requests::rows::{FindRow, FoundRows};
@@ -102,7 +102,7 @@ fn latest_reason(row: &FoundRow) -> Option<String> {
     row.story.iter().rev().take_while(|entry| entry.kind != StoryKind::File).find_map(StoryEntry::details)
 }
 
-fn next_step(visit: &Visit<'_>, row: &FoundRow, step: &NextStep, title: &str) -> Markup {
+fn next_step(visit: &Visit<'_>, row: &FoundRow, step: &NextStep, title: &str) -> Html {
     let known = || json!({ "job": step.job, "row_ids": [row.id] });
     html! { div.advice {
         p { (step.advice) }
@@ -116,7 +116,7 @@ fn next_step(visit: &Visit<'_>, row: &FoundRow, step: &NextStep, title: &str) ->
     } }
 }
 
-fn told(visit: &Visit<'_>, entry: &StoryEntry) -> Markup {
+fn told(visit: &Visit<'_>, entry: &StoryEntry) -> Html {
     html! { li.person[entry.kind == StoryKind::Decision] {
         small { (time(visit, entry.at)) }
         (entry.sentence)
@@ -137,7 +137,7 @@ async fn values(visit: &Visit<'_>, row: &FoundRow, words: &[String]) -> Result<C
     visit.ask(request).await
 }
 
-fn values_card(visit: &Visit<'_>, row: &FoundRow, values: Result<CurrentValues>) -> Markup {
+fn values_card(visit: &Visit<'_>, row: &FoundRow, values: Result<CurrentValues>) -> Html {
     let body = values.map(|found| {
         let own = found.values.iter().find_map(|from| Some(from.columns.iter().zip(from.rows.get(&row.id)?)));
         html! {

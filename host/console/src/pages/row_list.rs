@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use waybill_api::requests::destinations::ListDestinations;
 use waybill_api::requests::row_lists::{ListRefusedRows, ListRows};
@@ -58,7 +58,7 @@ fn own_request(visit: &Visit<'_>, filter: &RowFilter) -> ListRows {
     ListRows { order, cursor: visit.parameter("cursor"), ..request(visit, filter, ON_OWN_PAGE) }
 }
 
-async fn heading(visit: &Visit<'_>, search: &str) -> Result<Markup> {
+async fn heading(visit: &Visit<'_>, search: &str) -> Result<Html> {
     let mut terms = search::completions(&visit.ask(ListDestinations { retired: true }).await?);
     terms.retain(|term| !["state:", "key:", "by:", "revision:", "builder:"].iter().any(|own| term.starts_with(own)));
     terms.extend(["state:", "reason:", "month:", "month:last"].map(str::to_owned));
@@ -117,7 +117,7 @@ async fn page_of(visit: &Visit<'_>, list: &RowList, filter: &RowFilter) -> Resul
 }
 
 /// The first rows of a list, with links to the rest.
-async fn first_rows(visit: &Visit<'_>, list: &RowList, filter: &RowFilter, can_select: bool) -> Markup {
+async fn first_rows(visit: &Visit<'_>, list: &RowList, filter: &RowFilter, can_select: bool) -> Html {
     let (table, search) = (row_table::with_values(visit, list, filter, Some(WAIT_SECONDS)).await, filter.to_string());
     html! { div.stack {
         (row_table::totals(list))
@@ -147,7 +147,7 @@ pub(super) fn is_shown(visit: &Visit<'_>, job: &JobSummary) -> bool {
 }
 
 /// The card on a job's page. It is empty if the job has no such rows.
-pub(super) async fn card(visit: &Visit<'_>, job: &JobSummary) -> Markup {
+pub(super) async fn card(visit: &Visit<'_>, job: &JobSummary) -> Html {
     let Some(title) = title_of_card(job) else { return html! {} };
     let content = if is_shown(visit, job) {
         let facts = json!([job.standing, job.keyed_rows.as_ref().map(|rows| (&rows.owed, &rows.sums))]);
@@ -168,7 +168,7 @@ pub(super) async fn card(visit: &Visit<'_>, job: &JobSummary) -> Markup {
 pub(super) enum Found {
     /// No job was found, so this takes the place of the page.
     Page(Page),
-    Card(Markup),
+    Card(Html),
     /// It has what a search for rows can find.
     Nothing(Option<String>),
 }

@@ -1,6 +1,6 @@
 //! The table in which rows are listed everywhere, and the forms that decide about them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use uuid::Uuid;
 use waybill_api::requests::row_lists::ReadRowValues;
@@ -42,7 +42,7 @@ pub(super) async fn with_values(
 }
 
 /// The count and the sums of all that a search finds.
-pub(super) fn totals(list: &RowList) -> Markup {
+pub(super) fn totals(list: &RowList) -> Html {
     let has_several_queries =
         list.sums.iter().any(|one| list.sums.first().is_some_and(|first| first.query != one.query));
     let sums = list.sums.iter().map(|one| {
@@ -60,7 +60,7 @@ pub(super) fn totals(list: &RowList) -> Markup {
 }
 
 /// The counts by reason. Each is a link that lists only those rows, or all again.
-pub(super) fn reasons(visit: &Visit<'_>, list: &RowList, filter: &RowFilter) -> Markup {
+pub(super) fn reasons(visit: &Visit<'_>, list: &RowList, filter: &RowFilter) -> Html {
     let chosen = filter.get("reason");
     html! { @if list.reasons.len() > 1 || chosen.is_some() { nav.chips aria-label="Reasons" {
         a href=(visit.rows_link(&filter.with("reason", "").to_string())) aria-current=[chosen.is_none().then_some("true")] { "All reasons" }
@@ -80,7 +80,7 @@ pub(super) fn markup(
     table: &RowsTable,
     filter: &RowFilter,
     can_select: bool,
-) -> Markup {
+) -> Html {
     let lines = &table.lines;
     let any = |has: fn(&ListedRow) -> bool| lines.iter().any(|line| has(&line.row));
     let may_decide = (visit.may::<Retry>() || visit.may::<GiveUp>()) && any(|row| row.can_give_up);
@@ -161,7 +161,7 @@ pub(super) const fn tone(outcome: RowOutcome) -> &'static str {
     }
 }
 
-pub(super) fn badge(tone: &str, words: &str) -> Markup {
+pub(super) fn badge(tone: &str, words: &str) -> Html {
     html! { span.badge.(tone) { (sentence(words).trim_end_matches('.')) } }
 }
 
@@ -229,7 +229,7 @@ pub(super) fn give_up(title: &str, known: Value) -> Form {
 }
 
 /// The buttons for the selected rows. They must be outside the parts of the page that refresh themselves.
-pub(super) fn bar(visit: &Visit<'_>) -> Markup {
+pub(super) fn bar(visit: &Visit<'_>) -> Html {
     // Each selected row names its own job.
     let known = || json!({ "job": Uuid::nil() });
     let forms = [retry("Retry selected", known()), give_up("Give up selected", known())];

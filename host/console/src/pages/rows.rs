@@ -1,6 +1,6 @@
 //! The ledger on a destination's page, and the forms that decide about rows.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use uuid::Uuid;
 use waybill_api::requests::owed_rows::{BalanceRows, DecideBalancedRows, ListOwedRows, LookUpRows};
@@ -17,7 +17,7 @@ use crate::widgets::form::{Form, check, optional};
 use crate::widgets::text::{prose, time};
 
 /// The ledger's card, for a destination that has a query with a `row_key`.
-pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
+pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Html {
     let known = || json!({ "destination": profile.summary.destination });
     let query = html! { @if profile.keyed_queries.len() > 1 {
         label { "Query" select name="query" { @for name in profile.keyed_queries.keys() { option value=(name) { (name) } } } }
@@ -99,7 +99,7 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup 
 }
 
 /// A link to the rows that are owed, which include the refused ones that nobody has decided about.
-pub(super) fn owed(visit: &Visit<'_>, profile: &DestinationProfile) -> Markup {
+pub(super) fn owed(visit: &Visit<'_>, profile: &DestinationProfile) -> Html {
     let ledger = &profile.record_of_rows;
     html! { @if (!ledger.owed.is_empty() || ledger.refused > 0) && visit.may::<ListOwedRows>() {
         a.button href=(visit.rows_at(&profile.summary.name, "owed")) { "List the owed rows" }
@@ -122,19 +122,19 @@ pub(super) fn give_up(job: Uuid, has_rows: bool, is_partial_set: bool) -> Form {
         .with(html! { @if has_rows { (choice("rows", "Its rows", &decisions)) } })
 }
 
-pub(super) fn anyway() -> Markup {
+pub(super) fn anyway() -> Html {
     check("anyway", crate::widgets::text::label(waybill_operations::Input::Anyway))
 }
 
 /// Nothing is chosen at first, so that the person must decide.
-fn choice(name: &str, label: &str, options: &[(&str, &str)]) -> Markup {
+fn choice(name: &str, label: &str, options: &[(&str, &str)]) -> Html {
     html! { label { (label) select name=(name) required { option value="" { "Choose…" } @for (value, text) in options { option value=(value) { (text) } } } } }
 }
 
-fn dry_run() -> Markup {
+fn dry_run() -> Html {
     html! { label.check { input type="checkbox" name="dry_run" checked; "Dry run: only count the rows" } }
 }
 
-fn lines(name: &str, label: &str, hint: &str) -> Markup {
+fn lines(name: &str, label: &str, hint: &str) -> Html {
     html! { label { span { (label) " " span.faint { "(optional)" } } textarea name=(name) rows="3" spellcheck="false" {} small { (hint) } } }
 }

@@ -1,6 +1,6 @@
 //! A destination's schedules on its page, with their open periods and what a person can do about them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use waybill_api::requests::periods::{ApproveQuery, SendPeriod, SkipPeriod};
 use waybill_api::requests::schedules::{AllowOverlap, ResumeSchedule, ScheduleSummary};
@@ -14,7 +14,7 @@ use crate::widgets::text::{prose, time, times};
 const SHOWN_PERIODS: usize = 10;
 
 /// `run_now` holds a button for each schedule, if the page's heading has none.
-pub(super) fn of_destination(visit: &Visit<'_>, all: &[ScheduleSummary], run_now: &[Markup]) -> Markup {
+pub(super) fn of_destination(visit: &Visit<'_>, all: &[ScheduleSummary], run_now: &[Html]) -> Html {
     html! {
         @for warning in all.iter().take(1).flat_map(|one| &one.warnings) { p.note.warn { (prose(visit, &sentence(warning))) } }
         @for (index, one) in all.iter().enumerate() { (schedule(visit, one, run_now.get(index))) }
@@ -45,7 +45,7 @@ pub(super) fn problem(one: &ScheduleSummary) -> Option<&'static str> {
     })
 }
 
-fn schedule(visit: &Visit<'_>, one: &ScheduleSummary, run_now: Option<&Markup>) -> Markup {
+fn schedule(visit: &Visit<'_>, one: &ScheduleSummary, run_now: Option<&Html>) -> Html {
     let zone = one.time_zone.clone().try_into().ok();
     let known = || json!({ "destination": one.destination, "schedule": one.name });
     html! {
@@ -77,7 +77,7 @@ fn schedule(visit: &Visit<'_>, one: &ScheduleSummary, run_now: Option<&Markup>) 
     }
 }
 
-fn open_period(visit: &Visit<'_>, schedule: &ScheduleSummary, period: &OpenPeriod) -> Markup {
+fn open_period(visit: &Visit<'_>, schedule: &ScheduleSummary, period: &OpenPeriod) -> Html {
     let known = || json!({ "destination": schedule.destination, "schedule": schedule.name, "start": period.start });
     let bound = |text: &String| text.clone().try_into().map_or_else(|_| html! { (text) }, |at| time(visit, at));
     html! {

@@ -1,6 +1,6 @@
 //! A destination's statement for a month, as a page to print and as CSV.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::row_lists::ListRefusedRows;
 use waybill_api::requests::statements::ShowStatement;
@@ -85,7 +85,7 @@ fn deliveries(visit: &Visit<'_>, statement: &Statement) -> Table {
     Table::with_columns(headers.collect(), statement.deliveries.iter().map(row).collect())
 }
 
-fn files(visit: &Visit<'_>, one: &StatedDelivery) -> Markup {
+fn files(visit: &Visit<'_>, one: &StatedDelivery) -> Html {
     let (totals, remarks) = (&one.totals, remarks(one));
     html! {
         a.files href=(visit.job_link(totals.job)) { @if totals.files.is_empty() { (totals.delivery_key) } @else { (totals.files.join(", ")) } }

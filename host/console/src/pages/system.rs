@@ -1,6 +1,6 @@
 //! The page about the whole installation: hosts, dead letters, tokens, and the database.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use waybill_api::requests::access::{CreateToken, ListTokens, RevokeToken};
 use waybill_api::requests::database::{AcceptLoss, ShowDatabase};
@@ -45,7 +45,7 @@ pub(super) async fn hosts(visit: &Visit<'_>) -> Result<Page> {
 }
 
 /// What a host refuses, and who has signed what it serves.
-fn bundles_of(visit: &Visit<'_>, host: &Host) -> Markup {
+fn bundles_of(visit: &Visit<'_>, host: &Host) -> Html {
     let HostReport { refused_bundles, signers, .. } = &host.report.0;
     let rows = signers.iter().map(|signer| signer.cells().map(|cell| Cell::text(&cell)));
     let table = Table::new(["Signer", "Key", "Has signed", "Removing it stops"], rows);
@@ -215,7 +215,7 @@ pub(super) async fn database(visit: &Visit<'_>) -> Result<Page> {
     Ok(tab(visit, "Database", &body).with(table))
 }
 
-fn tab(visit: &Visit<'_>, title: &str, body: &Markup) -> Page {
+fn tab(visit: &Visit<'_>, title: &str, body: &Html) -> Page {
     let tabs = [("Hosts", ""), ("Dead letters", "/dead-letters"), ("Tokens", "/tokens"), ("Database", "/database")];
     let body = html! {
         div.heading {

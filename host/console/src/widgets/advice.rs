@@ -2,7 +2,7 @@
 //!
 //! Messages are written for the command line too, and some are stored, so they can name commands.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::visit::Visit;
 
@@ -24,7 +24,7 @@ const PLACES: [(&str, &str, &str); 12] = [
 ];
 
 /// `None` if the text is no command, or if the console has no page for it.
-pub fn link_for(visit: &Visit<'_>, command: &str) -> Option<Markup> {
+pub fn link_for(visit: &Visit<'_>, command: &str) -> Option<Html> {
     let command = command.strip_prefix("waybill ")?;
     let (_, path, words) = PLACES.iter().find(|(start, ..)| command.starts_with(start))?;
     let destination = command.split(' ').nth(2).and_then(|word| word.parse().ok()).filter(|_| *path == "/partners");

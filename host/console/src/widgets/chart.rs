@@ -1,6 +1,6 @@
 //! Bars as SVG. Screen readers skip them, so a page must also have their figures as text.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::text::{duration, number};
 
@@ -58,7 +58,7 @@ impl Measure {
 }
 
 /// Bars over time, with the same figures as a table. `caption` says what one bar shows.
-pub fn bars(caption: &str, slots: &[Slot], series: &[Series], measure: Measure) -> Markup {
+pub fn bars(caption: &str, slots: &[Slot], series: &[Series], measure: Measure) -> Html {
     let (stacked, shown) = (matches!(measure, Measure::Count), |value| measure.shown(value));
     let labels: Vec<_> = slots.iter().map(|slot| &slot.label).collect();
     let value = |one: &Series, at: usize| one.values.get(at).copied().flatten();
@@ -107,7 +107,7 @@ pub fn bars(caption: &str, slots: &[Slot], series: &[Series], measure: Measure) 
 }
 
 /// It has no `viewBox`, so its text keeps its size at any width.
-fn time_axis(slots: &[Slot]) -> Markup {
+fn time_axis(slots: &[Slot]) -> Html {
     html! { svg.axis { @for (at, slot) in slots.iter().enumerate() { @if let Some(tick) = &slot.tick {
         @let permille = (at * 1000 + 500) / slots.len();
         @let x = format!("{}.{}%", permille / 10, permille % 10);
@@ -122,7 +122,7 @@ pub const fn length(count: u64) -> f64 {
 }
 
 /// One bar with a part for each tone and count. A single row among millions still gets a visible part.
-pub fn stacked(parts: impl Iterator<Item = (&'static str, u64)>) -> Markup {
+pub fn stacked(parts: impl Iterator<Item = (&'static str, u64)>) -> Html {
     let parts: Vec<_> = parts.filter(|(_, count)| *count > 0).collect();
     let all: u64 = parts.iter().map(|(_, count)| count).sum();
     let width = |count: u64| (count * 1000 / all).max(12);
@@ -135,7 +135,7 @@ pub fn stacked(parts: impl Iterator<Item = (&'static str, u64)>) -> Markup {
 }
 
 /// One bar among others that lie below each other. The bar of a negative value points to the left.
-pub fn level(tone: &str, value: f64, all: &[f64]) -> Markup {
+pub fn level(tone: &str, value: f64, all: &[f64]) -> Html {
     let (least, most) = (all.iter().copied().fold(0.0, f64::min), all.iter().copied().fold(0.0, f64::max));
     let percent = |part: f64| if most > least { part / (most - least) * 100.0 } else { 0.0 };
     html! { svg.level aria-hidden="true" {
@@ -145,7 +145,7 @@ pub fn level(tone: &str, value: f64, all: &[f64]) -> Markup {
 
 /// Bars over time that fit into a cell of a table. Each has its place, its value and its tooltip. `least_top` keeps
 /// values that are all small from filling the height.
-pub fn small_bars(tone: &str, places: usize, least_top: f64, values: &[(usize, f64, String)]) -> Markup {
+pub fn small_bars(tone: &str, places: usize, least_top: f64, values: &[(usize, f64, String)]) -> Html {
     let top = values.iter().map(|(_, value, _)| *value).fold(least_top, f64::max);
     html! { svg.small-bars viewBox={ "0 0 " (places * 10) " 100" } preserveAspectRatio="none" aria-hidden="true" {
         @for (place, value, words) in values {

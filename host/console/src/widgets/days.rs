@@ -1,6 +1,6 @@
 //! Shows the status of files and days. A colour never carries information that the text lacks.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use uuid::Uuid;
 use waybill_operations::owed::last_days::LastDays;
 use waybill_operations::owed::states::{Badge, Tone, Verdict, tone_of_day};
@@ -20,7 +20,7 @@ pub const fn class(tone: Tone) -> &'static str {
     }
 }
 
-pub fn state_badge(badge: Badge) -> Markup {
+pub fn state_badge(badge: Badge) -> Html {
     html! { span.badge.(class(badge.tone)) { (badge.word) } }
 }
 
@@ -30,7 +30,7 @@ pub fn called(visit: &Visit<'_>, key: &str, created: Timestamp) -> String {
 }
 
 /// A delivery in a table: its title as a link to the job, and a line below it, such as the file's name.
-pub fn delivery(visit: &Visit<'_>, job: Uuid, destination: &str, called: &str, below: &str) -> Markup {
+pub fn delivery(visit: &Visit<'_>, job: Uuid, destination: &str, called: &str, below: &str) -> Html {
     html! {
         a.delivery id={ "job-" (job) } href=(visit.job_link(job)) { b { (destination) } ", " (called) }
         @if !below.is_empty() { small { (below) } }
@@ -52,7 +52,7 @@ pub fn days_gone_wrong(last: &LastDays) -> String {
 }
 
 /// A bar for each of a destination's last days, which leads to that day. A day that went wrong is taller than the others.
-pub fn strip(visit: &Visit<'_>, last: &LastDays) -> Markup {
+pub fn strip(visit: &Visit<'_>, last: &LastDays) -> Html {
     let destination = last.destination.to_string();
     html! {
         div.strip role="group" aria-label="The last 30 days" {

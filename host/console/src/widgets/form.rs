@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use waybill_api::{Operation, Route};
 use waybill_operations::Refusal;
@@ -16,7 +16,7 @@ pub struct Form {
     subject: String,
     known: Value,
     consequence: String,
-    fields: Vec<Markup>,
+    fields: Vec<Html>,
     /// Why this visitor cannot send it, although the route's role allows that.
     barred: Option<&'static str>,
     is_sent_on_opening: bool,
@@ -59,7 +59,7 @@ impl Form {
         Self { is_sent_on_opening: true, ..self }
     }
 
-    pub fn with(mut self, field: Markup) -> Self {
+    pub fn with(mut self, field: Html) -> Self {
         self.fields.push(field);
         self
     }
@@ -74,7 +74,7 @@ impl Form {
 
     /// A button that opens the form. Its id changes with the action's content, so that the script can tell that an open
     /// form is outdated.
-    pub fn button(&self, visit: &Visit<'_>) -> Markup {
+    pub fn button(&self, visit: &Visit<'_>) -> Html {
         let id = BuildHasherDefault::<DefaultHasher>::default().hash_one((
             self.route.name,
             self.known.to_string(),
@@ -97,7 +97,7 @@ impl Form {
         self.obstacle(visit).is_none()
     }
 
-    pub fn inline(&self, visit: &Visit<'_>) -> Markup {
+    pub fn inline(&self, visit: &Visit<'_>) -> Html {
         html! {
             form method="post" action=(visit.link(&format!("/actions/{}", self.route.name), &[])) data-action data-on-opening[self.is_sent_on_opening] autocomplete="off" {
                 input type="hidden" name="known" value=(self.known);
@@ -124,10 +124,10 @@ impl Form {
     }
 }
 
-pub fn check(name: &str, label: &str) -> Markup {
+pub fn check(name: &str, label: &str) -> Html {
     html! { label.check { input type="checkbox" name=(name); (label) } }
 }
 
-pub fn optional(name: &str, kind: &str, label: &str, hint: &str) -> Markup {
+pub fn optional(name: &str, kind: &str, label: &str, hint: &str) -> Html {
     html! { label { span { (label) " " span.faint { "(optional)" } } input name=(name) type=(kind); small { (hint) } } }
 }

@@ -8,7 +8,7 @@ pub mod selection;
 pub mod table;
 pub mod text;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use waybill_operations::destinations::{DISABLED, status_word};
 use waybill_operations::owed::states::Badge;
 use waybill_operations::words::sentence;
@@ -16,12 +16,12 @@ use waybill_remote::{Finding, FindingStatus};
 
 use crate::visit::{Result, Visit};
 
-pub fn card(title: &str, body: &Markup) -> Markup {
+pub fn card(title: &str, body: &Html) -> Html {
     html! { section.card { h2 { (title) } (body) } }
 }
 
 /// The state of a job by itself, of a destination, of a host or of a finding. The colour only repeats the word.
-pub fn badge(state: &str) -> Markup {
+pub fn badge(state: &str) -> Html {
     let (tone, word) = match state {
         "ready" | "running" | "agrees" => ("good", state),
         DISABLED | "paused" => ("warn", status_word(state)),
@@ -36,7 +36,7 @@ pub fn badge(state: &str) -> Markup {
 ///
 /// A refresh lists the parts that the browser already has, and those are not read again. So `id` must change when the
 /// content does.
-pub async fn audited(visit: &Visit<'_>, id: &str, read: impl Future<Output = Result<Markup>>) -> Markup {
+pub async fn audited(visit: &Visit<'_>, id: &str, read: impl Future<Output = Result<Html>>) -> Html {
     let content = if is_shown(visit, id) {
         html! {}
     } else {
@@ -57,7 +57,7 @@ pub fn search_field(
     (label, example): (&str, &str),
     value: &str,
     terms: &[String],
-) -> Markup {
+) -> Html {
     html! {
         form.search role="search" action=(action) {
             input #search name="q" value=(value) aria-label=(label) placeholder=(example)
@@ -70,11 +70,11 @@ pub fn search_field(
     }
 }
 
-pub fn copyable(text: &str) -> Markup {
+pub fn copyable(text: &str) -> Html {
     html! { div.copyable { blockquote { (text) } button type="button" data-copy aria-live="polite" { "Copy" } } }
 }
 
-pub fn findings(visit: &Visit<'_>, all: &[Finding]) -> Markup {
+pub fn findings(visit: &Visit<'_>, all: &[Finding]) -> Html {
     let order = [
         (FindingStatus::Contradicts, "contradicts"),
         (FindingStatus::Agrees, "agrees"),

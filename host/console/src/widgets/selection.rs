@@ -1,6 +1,6 @@
 //! The bar of actions for the selected rows of a table. `assets/selection.js` keeps the selection, and puts it into the form.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::form::Form;
 use crate::visit::Visit;
@@ -13,7 +13,7 @@ pub struct BulkAction {
 }
 
 /// The bar appears once a row is selected. It must be outside the parts of the page that refresh themselves.
-pub fn bar(visit: &Visit<'_>, label: &str, actions: Vec<BulkAction>) -> Markup {
+pub fn bar(visit: &Visit<'_>, label: &str, actions: Vec<BulkAction>) -> Html {
     html! {
         div #selection role="region" aria-label=(label) hidden {
             b #selection-count role="status" {}

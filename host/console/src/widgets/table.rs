@@ -1,6 +1,6 @@
 //! A table that can be shown as HTML or downloaded as CSV.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use waybill_api::requests::fields::{Limit, Page};
 use waybill_operations::{OperationError, csv};
 use waybill_rules::shown::{shown, visible};
@@ -29,12 +29,14 @@ pub struct Choice {
 
 pub struct Cell {
     text: String,
-    markup: Markup,
+    /// `None` if the cell is empty.
+    markup: Option<Html>,
     is_number: bool,
 }
 
 impl Cell {
-    pub fn new(text: impl std::fmt::Display, markup: Markup) -> Self {
+    pub fn new(text: impl std::fmt::Display, markup: Html) -> Self {
+        let markup = Some(markup.into_string()).filter(|markup| !markup.is_empty()).map(Html::from_already_escaped);
         Self { text: text.to_string(), markup, is_number: false }
     }
 
@@ -98,7 +100,7 @@ impl Table {
     }
 
     /// On a phone, each row is a card.
-    pub fn markup(&self, if_empty: &str) -> Markup {
+    pub fn markup(&self, if_empty: &str) -> Html {
         html! {
             @if let Some(first) = self.rows.first() {
                 table.stacks.selectable[!self.choices.is_empty()] {
@@ -113,7 +115,7 @@ impl Table {
                                 label { input id={ "select-" (id) } type="checkbox" autocomplete="off" value=(id) data-choice=(visible(name)) data-apart[*is_apart] aria-label={ "Select " (visible(name)) }; }
                             } } }
                             @for (name, cell) in self.headers.iter().zip(row) {
-                                td.number[cell.is_number] data-label=(name) { @if !cell.markup.0.is_empty() { div { (cell.markup) } } }
+                                td.number[cell.is_number] data-label=(name) { @if let Some(markup) = &cell.markup { div { (markup) } } }
                             }
                         }
                     } }
@@ -131,13 +133,13 @@ impl Table {
 }
 
 /// A name on one line. If the column has no room for all of it, its tooltip has the rest.
-pub fn name(text: &str, markup: &Markup) -> Markup {
+pub fn name(text: &str, markup: &Html) -> Html {
     const ALWAYS_FITS: usize = 16;
     html! { span.name title=[(text.len() > ALWAYS_FITS).then(|| shown(text))] { (markup) } }
 }
 
 /// The links below a table. They keep the page's filter.
-pub fn pager(visit: &Visit<'_>, next: Option<&str>) -> Markup {
+pub fn pager(visit: &Visit<'_>, next: Option<&str>) -> Html {
     let link = |more: Option<(&str, &str)>| {
         let given = visit.parameters.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let filter = given.filter(|(name, _)| !["tenant", "cursor", "format"].contains(name));

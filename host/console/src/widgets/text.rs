@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use regex::Regex;
 pub use waybill_operations::words::grouped as number;
 use waybill_operations::{Action, Input, OperationError, Refusal, RefusalKind, Segment};
@@ -19,7 +19,7 @@ static SPECIAL: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new("([0-9-]{10} [0-9:]{8}Z)|([Jj]ob |it, |replacement, |replacement of |retry, |retry of )([0-9a-f-]{36})|`([^`\u{2060}][^`]*)`|waybill (?:destination|partner) resume [0-9a-f-]{36} --tenant [0-9a-f-]{36} --as YOU|run: waybill partner check ([0-9a-f-]{36}) --as YOU|answer ([0-9a-f-]{36})|([Dd]elivery|set|a resend|before it),? “?((?:[0-9a-f]{32}|[\\w-]+-[0-9]{8}T[0-9]{6}Z-[0-9a-f]{8})(?:-p[0-9]+|/[\\w-]+)?)\\b”?").unwrap()
 });
 
-pub fn prose(visit: &Visit<'_>, text: &str) -> Markup {
+pub fn prose(visit: &Visit<'_>, text: &str) -> Html {
     let mut end = 0;
     html! {
         @for found in SPECIAL.captures_iter(text) {
@@ -38,13 +38,13 @@ pub fn prose(visit: &Visit<'_>, text: &str) -> Markup {
     }
 }
 
-pub fn time(visit: &Visit<'_>, at: Timestamp) -> Markup {
+pub fn time(visit: &Visit<'_>, at: Timestamp) -> Html {
     let zone = &visit.preferences.zone;
     html! { time datetime=(zone.rfc_3339(at.0)) { (zone.at(at.0).strftime("%-d %b %Y, %T %Z")) } }
 }
 
 /// A time in few words, such as "5 min ago" or "Tue 06:02". Its tooltip has the exact time.
-pub fn recent(visit: &Visit<'_>, Timestamp(at): Timestamp) -> Markup {
+pub fn recent(visit: &Visit<'_>, Timestamp(at): Timestamp) -> Html {
     let (zone, now) = (&visit.preferences.zone, waybill_telemetry::wall_clock());
     let (local, today) = (zone.at(at), zone.at(now).date());
     let words = match ((now - at).whole_minutes(), local.date().duration_until(today).as_hours() / 24) {
@@ -62,7 +62,7 @@ pub fn recent(visit: &Visit<'_>, Timestamp(at): Timestamp) -> Markup {
 }
 
 /// Shows a time, and beside it the partner's local time if that differs.
-pub fn times(visit: &Visit<'_>, at: Timestamp, partner: Option<&Zone>) -> Markup {
+pub fn times(visit: &Visit<'_>, at: Timestamp, partner: Option<&Zone>) -> Html {
     let theirs =
         partner.map(|zone| zone.at(at.0)).filter(|theirs| theirs.offset() != visit.preferences.zone.at(at.0).offset());
     html! { (time(visit, at)) @if let Some(theirs) = theirs { " " span.faint { "(" (theirs.strftime("%a %R %Z")) " at the partner)" } } }
@@ -87,7 +87,7 @@ pub fn spaced(code: &str) -> String {
         .to_owned()
 }
 
-pub fn refusal(visit: &Visit<'_>, error: OperationError) -> Markup {
+pub fn refusal(visit: &Visit<'_>, error: OperationError) -> Html {
     let Refusal { kind, code, message, details } = error.into();
     // Canceling a job that has already failed is a refusal for the job, but it does stop the delivery.
     let has_stopped = code == "AlreadyEnded"
