@@ -13,6 +13,7 @@ use waybill_operations::destinations::status_word;
 use waybill_operations::partners::{DestinationSetup, KeyFacts};
 use waybill_operations::server_check::CheckSummary;
 use waybill_operations::{OperationError, command_line};
+use waybill_plugin::PluginError;
 
 use crate::cli::backend::Session;
 
@@ -32,10 +33,7 @@ pub(super) async fn read(
     // Without the bundle, what the database knows is still worth showing.
     let setup = match session.call(ShowSetup { destination: id.to_string() }).await {
         Ok(setup) => Ok(setup),
-        Err(error) => match error.downcast_ref() {
-            Some(OperationError::Refused(refusal)) => Err(command_line::message(&refusal.message)),
-            _ => return Err(error),
-        },
+        Err(error) => Err(why_not_found(&error).ok_or(error)?),
     };
     let order = session.call(ShowStandingOrder { destination: id.to_string() }).await?;
     let mut document = serde_json::to_value(&profile)?;
@@ -49,6 +47,15 @@ pub(super) async fn read(
     let order = order.about.order.is_some().then(|| format!("{}: {}", profile.summary.name, order.sentence));
     let lines = [in_words(&profile, &schedules, &setup, full)].into_iter().chain(order).chain(remarks);
     Ok((document, lines.collect::<Vec<_>>().join("\n")))
+}
+
+/// The explanation, if this error only means that a bundle or a destination was not found.
+pub(super) fn why_not_found(error: &anyhow::Error) -> Option<String> {
+    match error.downcast_ref()? {
+        OperationError::Refused(refusal) => Some(command_line::message(&refusal.message)),
+        OperationError::Plugins(error @ PluginError::Partners { .. }) => Some(error.to_string()),
+        _ => None,
+    }
 }
 
 /// A line for each problem, open period and warning.

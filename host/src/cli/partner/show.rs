@@ -9,7 +9,7 @@ use waybill_rules::job::status::Role;
 
 use super::details;
 use crate::cli::arguments::Tenant;
-use crate::cli::backend::{Backend, is_refusal};
+use crate::cli::backend::Backend;
 use crate::cli::output::{Ended, Output};
 use crate::cli::tenant::TenantNames;
 
@@ -33,7 +33,7 @@ impl Show {
         let session = backend.open(Role::Reader, &self.tenant, None).await?;
         let destination = details::read(&session, self.partner, self.runs, self.full).await;
         let (mut bundle, destination) = match (bundle, destination) {
-            (Err(error), _) | (_, Err(error)) if !is_refusal(&error, |_| true) => return Err(error),
+            (Err(error), _) | (_, Err(error)) if details::why_not_found(&error).is_none() => return Err(error),
             (Err(error), Err(_)) => return Err(error),
             (bundle, destination) => (bundle.ok(), destination.ok()),
         };

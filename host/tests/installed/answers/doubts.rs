@@ -97,7 +97,7 @@ async fn a_late_answer_that_quotes_a_reused_name_needs_a_person() -> anyhow::Res
     // With `send = "all"`, the next file has all rows anyway, so a refused row cannot be marked to be sent again.
     acme.ok(&format!("waybill answer tie {late} --job monday --reason asked"));
     acme.explain("monday").says(0, &["1 of 2 accepted"]).omits(&["job retry"]);
-    release_refused(&acme, "monday").refuses(409, "NothingToRelease").is(409, &["send = \"all\""]);
+    release_refused(&acme, "monday").refuses(409, "NothingToRelease").is(409, &[r#"send = \"all\""#]);
     Ok(())
 }
 

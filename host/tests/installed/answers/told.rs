@@ -52,7 +52,7 @@ async fn ans_01_a_partly_accepted_file_is_not_retried_as_a_whole_and_its_reasons
     admin.get("/jobs/pay/refused-rows").is(200, &["&lt;b&gt;closed"]);
     acme.run("waybill audit").says(0, &["job.refused_rows", "row.find"]).omits(&["closed"]);
 
-    acme.run("waybill job retry pay --dry-run").says(0, &["DryRun", "2 rows"]);
+    acme.run("waybill job retry pay --dry-run").says(0, &["Nothing was changed", "2 refused rows"]);
     admin.get("/jobs/pay").is(200, &["Retry the refused rows"]);
     let form = format!("known={}&reason=fixed", json!({ "destination": "acme", "job": "pay", "refused": true }));
     admin.send("POST", "/actions/row.release", &form, &[&new_key()]).is(200, &["Marked 2 rows"]);

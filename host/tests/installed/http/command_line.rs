@@ -33,7 +33,10 @@ async fn cli_01_commands_print_the_same_over_the_api() -> anyhow::Result<()> {
     {
         let (direct, remote) =
             (api_host.run(&command), api_host.run(&format!("WAYBILL_DATABASE_URL= {command} --profile there")));
-        assert_eq!((direct.code, &direct.said), (remote.code, &remote.said), "{command}");
+        // A receipt has the time at which it was asked for.
+        let lasting =
+            |said: &str| said.lines().filter(|line| !line.contains("\"issued_at\"")).collect::<Vec<_>>().join("\n");
+        assert_eq!((direct.code, lasting(&direct.said)), (remote.code, lasting(&remote.said)), "{command}");
         assert!(direct.code != Some(1) && !direct.said.contains("Usage"), "{command}: {}", direct.said);
     }
     let remote = |command: &str| api_host.run(&format!("{} waybill {command}", api_host.admin.environment()));

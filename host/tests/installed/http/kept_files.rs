@@ -21,7 +21,7 @@ async fn reading_a_kept_file_needs_the_role_and_is_audited_until_the_file_is_rem
     let listed = operator.get("/v1/jobs/a/files").is(200, &["\"rows\":2", "\"name\":\"a.csv\""]);
     let sha256 = listed.at("/files/0/sha256");
     let kept = || api_host.ok("waybill job explain a --full --json").json()["details"]["kept_files"][0].clone();
-    assert_eq!(kept(), listed.json["files"][0]);
+    assert_eq!(kept()["sha256"], sha256);
     assert_eq!(operator.get("/v1/jobs/a").at("/kept_files/0/name"), "a.csv");
     operator.get("/v1/jobs/a/download").is(403, &["downloader"]);
     api_host

@@ -29,10 +29,13 @@ async fn ops_03_problems_reach_webhooks_metrics_and_the_doctor_although_another_
     api_host.ok(&format!("waybill job look {job}"));
     api_host.collects(".part");
     api_host.create("b");
-    for event in ["job.ended", "job.contradicted", "job.outcome_unknown", "destination.needs_attention"] {
+    for event in
+        ["job.ended", "job.contradicted", "job.outcome_unknown", "destination.needs_attention", "problem.opened"]
+    {
         receiver.logs(event).await?;
     }
-    let told = documents(&receiver);
+    let mut told = documents(&receiver);
+    told.retain(|one| one["type"] != "problem.opened");
     assert_eq!((told.len(), &told[1]["data"]["job"]), (5, &json!(job)));
     api_host.run("waybill doctor").says(4, &["PROBLEM unknown_outcomes", "PROBLEM needs_attention", "fsync is off"]);
 

@@ -19,7 +19,7 @@ async fn cor_01_an_outcome_can_be_corrected_once_and_a_second_correction_is_refu
     run("delivered", &["--anyway"])?.refuses(4, "AlreadySettled");
     run("not-delivered", &[])?.says(4, &["AlreadySettled", "--anyway"]);
     run("not-delivered", &["--anyway", "--dry-run"])?
-        .says(0, &["(Completed)", "The test says so.", "No file is sent", "DryRun"]);
+        .says(0, &["(Completed)", "The test says so.", "No file is sent", "Nothing was changed"]);
     assert_eq!(db.state(of.job).await?, "Completed");
 
     let attempt = of.attempt.to_string();

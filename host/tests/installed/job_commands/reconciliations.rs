@@ -14,7 +14,7 @@ async fn rec_01_a_person_sees_the_evidence_and_can_settle_an_outcome_only_once()
     let run = |arguments: &[&str]| db.waybill(&[&["settle", &id], &WORDS[..], arguments].concat());
 
     let shown = run(&["--outcome", "delivered", "--dry-run"])?;
-    shown.says(0, &[&attempt, "(OutcomeUnknown)", "in your name", "DryRun"]);
+    shown.says(0, &[&attempt, "(OutcomeUnknown)", "in your name", "Nothing was changed"]);
     assert_eq!(db.state(of.job).await?, "OutcomeUnknown");
 
     let other = run(&["--outcome", "delivered", "--attempt", &Uuid::new_v4().to_string()])?;

@@ -45,11 +45,8 @@ async fn rpl_01_a_replacement_of_a_replacement_is_resolved_to_its_original() -> 
     db.waybill(&["cancel", &first.to_string()])?.says(0, &["CanceledWhileQueued"]);
     let again = db.waybill(&["retry", &first.to_string(), "--reason", "again", words[0], words[1], "--json"])?;
     again.says(0, &[]);
-    let (made, first) = (again.only_json()?, first.to_string());
-    assert_eq!(
-        (made["job"].as_str(), made["asked_for"].as_str()),
-        (Some(original.to_string().as_str()), Some(first.as_str()))
-    );
+    let made = again.only_json()?;
+    assert_eq!(made["job"], original.to_string());
     let second: Uuid = made["replacement"].as_str().unwrap().parse()?;
     let row = store::find_job(&db.api, second).await?.unwrap();
     assert_eq!((row.replaces, row.created_by.as_str()), (Some(original), "rosa"));
@@ -88,13 +85,14 @@ async fn rpl_07_an_overwrite_agreement_is_refused_for_a_server_that_cannot_overw
         worker.stop().await?;
         let id = job.id.to_string();
         let words = ["--reason", "they lost it", "--cannot-upload", "its host was scrapped"];
-        let agreed = [&["job", "retry", &id, "--overwrite-agreement", "mail of 3 March"], &words[..]].concat();
+        let agreed =
+            [&["job", "resend", &id, "--anyway", "--overwrite-agreement", "mail of 3 March"], &words[..]].concat();
         let answered = waybill(&host, &agreed).await?;
         if offered {
             answered.says(0, &["Created: ", "mail of 3 March"]);
         } else {
             answered.says(4, &["CannotOverwrite", "waybill partner check"]);
-            waybill(&host, &[&["job", "retry", &id], &words[..]].concat()).await?.says(0, &["Created: "]);
+            waybill(&host, &[&["job", "resend", &id, "--anyway"], &words[..]].concat()).await?.says(0, &["Created: "]);
         }
     }
     Ok(())

@@ -61,7 +61,7 @@ async fn a_refusal_that_the_plugin_reports_is_shown_and_prevents_completion() ->
     let job = acme.create("refused");
     acme.becomes(&job, "OutcomeUnknown").await?;
     acme.explain(&job).says(0, &["plugin reports", "says refused (refused: refused)"]);
-    assert!(acme.details(&job)["alert"].to_string().contains("plugin: refused: refused"));
+    assert_eq!(acme.details(&job)["answer"]["reason"], "refused: refused");
 
     // Neither the checksum nor an acceptance that the host reads settles it.
     acme.server.put("/contacts-refused.csv.ack", "OK refused")?;
