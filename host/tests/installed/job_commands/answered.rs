@@ -185,7 +185,8 @@ async fn cli_01_a_destination_that_needs_attention_shows_the_command_that_resume
     let job = db.queued().await?;
     let destination = db.destination;
     sqlx::query(
-        "UPDATE destinations SET attention_since = clock_timestamp(), attention_why = 'our key was refused' WHERE id = $1",
+        r#"UPDATE destinations SET attention_since = clock_timestamp(), attention_why = 'our key was refused',
+                                   manifest = '{"names": {"final": "{key}.csv"}}' WHERE id = $1"#,
     )
     .bind(destination)
     .execute(&db.database.pool(Role::Worker.login()).await?)

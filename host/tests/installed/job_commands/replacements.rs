@@ -89,10 +89,12 @@ async fn rpl_07_an_overwrite_agreement_is_refused_for_a_server_that_cannot_overw
             [&["job", "resend", &id, "--anyway", "--overwrite-agreement", "mail of 3 March"], &words[..]].concat();
         let answered = waybill(&host, &agreed).await?;
         if offered {
-            answered.says(0, &["Created: ", "mail of 3 March"]);
+            answered.says(0, &["retries the delivery", "mail of 3 March"]);
         } else {
             answered.says(4, &["CannotOverwrite", "waybill partner check"]);
-            waybill(&host, &[&["job", "resend", &id, "--anyway"], &words[..]].concat()).await?.says(0, &["Created: "]);
+            waybill(&host, &[&["job", "resend", &id, "--anyway"], &words[..]].concat())
+                .await?
+                .says(0, &["retries the delivery"]);
         }
     }
     Ok(())
