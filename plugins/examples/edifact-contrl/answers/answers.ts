@@ -25,7 +25,13 @@ export function readAnswer(): FileKind {
     if (found.length === 1000) report(found.splice(0));
     // The elements after the action code say what is wrong, and where.
     const reason = segment.text(action + 1) ? [segment.whole()] : [];
-    found.push({ delivery, subject, code: segment.word(action), reason, place: { tag: 'byte', val: BigInt(segment.at) } });
+    found.push({
+      delivery,
+      subject,
+      code: segment.word(action),
+      reason,
+      place: { tag: 'byte', val: BigInt(segment.at) },
+    });
   };
   for (const segment of ofContrlMessages()) {
     const { tag, at } = segment;

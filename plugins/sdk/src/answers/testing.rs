@@ -73,7 +73,7 @@ fn line(finding: &TextFinding, meanings: &[Meaning]) -> Result<String, Failure> 
             format!("{kind} [{}] ", amounts.join(" of "))
         }
     };
-    let delivery = finding.delivery.as_deref().map(word).transpose()?.map(|word| word + " ").unwrap_or_default();
+    let delivery = finding.delivery.as_deref().map(word).transpose()?.map_or_default(|word| word + " ");
     let code = finding.code.as_deref().map(word).transpose()?;
     let subject = match &finding.subject {
         About::File => "file".to_owned(),
