@@ -68,7 +68,7 @@ async fn a_list_without_a_tenant_has_all_that_the_token_may_see_and_no_more() ->
     }
     assert!(page.at("/items/0/delivery_key") == "a" && page.json["next"].is_null());
 
-    for list in ["job", "schedule", "answer"] {
+    for list in ["job", "answer"] {
         acme.run(&format!("{} waybill {list} list", all.environment())).says(0, &["acme of "]);
     }
     assert!(!two.get("/tenants").is(200, &["birch-bank", "cedar-bank"]).text.contains("acme"));

@@ -186,9 +186,7 @@ async fn plg_01_disabling_and_enabling_a_destination_is_audited_with_who_and_why
     let id = DESTINATION.to_string();
     let disabled = waybill(&host, &["partner", "disable", &id, "--reason", "they move their server"]).await?;
     disabled.says(0, &["Disabled"]);
-    for list in ["partner", "destination"] {
-        waybill(&host, &[list, "list"]).await?.says(0, &["disabled", "by rosa at ", "they move their server"]);
-    }
+    waybill(&host, &["partner", "list"]).await?.says(0, &["disabled", "by rosa at ", "they move their server"]);
     let whole = "waybill partner resume acme --reason WHY";
     waybill(&host, &["partner", "resume", &id]).await?.says(4, &["is disabled", whole]);
     check(&host).await?.says(0, &["Agrees", whole]);

@@ -141,8 +141,13 @@ fn an_endless_loop_is_reported_after_the_cases_time_limit_and_only_once() -> any
 #[test]
 fn a_wrong_count_and_a_write_that_grows_too_large_are_found() -> anyhow::Result<()> {
     for (manifest, setting, told) in [
-        ("", "bytes = '800'", ""),
-        ("", "bytes = '900'", "with 5000 rows, the plugin exceeded its limit of bytes in one host call"),
+        ("", "bytes = '800'", "the file lacks rows"),
+        ("[builder]\nmerges_rows = true\n", "bytes = '800'", ""),
+        (
+            "[builder]\nmerges_rows = true\n",
+            "bytes = '900'",
+            "with 5000 rows, the plugin exceeded its limit of bytes in one host call",
+        ),
         ("", "miscount = '2'", "got 2 rows and reported 4"),
         ("", "miscount = '-9999'", "got 2 rows and reported 0"),
         ("[builder]\nmerges_rows = true\n", "miscount = '-1'", ""),
@@ -173,10 +178,14 @@ fn warnings(bundle: &BundleDirectory, arguments: &[&str]) -> anyhow::Result<Stri
 }
 
 #[test]
-fn rows_that_are_lost_repeated_or_mislabeled_get_a_warning() -> anyhow::Result<()> {
+fn lost_rows_fail_and_repeated_or_mislabeled_ones_get_a_warning() -> anyhow::Result<()> {
+    let losing = misbehaving("", "", "behaviour = 'collect-in-a-map'\nby = '1'")?;
+    with_payees(&losing)?;
+    let (code, _, said) = plain(&losing, &["--bless"])?;
+    assert!(code == Some(4) && said.contains("a file of 5000 rows lacks rows"), "{said}");
+
     let set = "[[member]]\nname = 'contacts-{key}.csv'\nquery = 'two'\n";
     for (manifest, behaviour, told) in [
-        ("", "'collect-in-a-map'\nby = '1'", "a file of 5000 rows lacks rows"),
         ("", "'collect-in-a-map'\nby = '0'", ""),
         ("[builder]\nmerges_rows = true\n", "'collect-in-a-map'\nby = '1'", ""),
         ("", "'keep-the-buffer'", "more than once"),
