@@ -178,13 +178,17 @@ fn warnings(bundle: &BundleDirectory, arguments: &[&str]) -> anyhow::Result<Stri
 }
 
 #[test]
-fn lost_rows_fail_and_repeated_or_mislabeled_ones_get_a_warning() -> anyhow::Result<()> {
-    let losing = misbehaving("", "", "behaviour = 'collect-in-a-map'\nby = '1'")?;
-    with_payees(&losing)?;
-    let (code, _, said) = plain(&losing, &["--bless"])?;
-    assert!(code == Some(4) && said.contains("a file of 5000 rows lacks rows"), "{said}");
-
+fn lost_or_unlabeled_rows_fail_and_repeated_or_mislabeled_ones_get_a_warning() -> anyhow::Result<()> {
     let set = "[[member]]\nname = 'contacts-{key}.csv'\nquery = 'two'\n";
+    for (manifest, behaviour, told) in [
+        ("", "'collect-in-a-map'\nby = '1'", "a file of 5000 rows lacks rows"),
+        (set, "'label-sorted'\nfirst = '1'", "has no label, although other rows"),
+    ] {
+        let bundle = misbehaving(manifest, "", &format!("behaviour = {behaviour}"))?;
+        with_payees(&bundle)?;
+        let (code, _, said) = plain(&bundle, &["--bless"])?;
+        assert!(code == Some(4) && said.contains(told), "{behaviour}: {said}");
+    }
     for (manifest, behaviour, told) in [
         ("", "'collect-in-a-map'\nby = '0'", ""),
         ("[builder]\nmerges_rows = true\n", "'collect-in-a-map'\nby = '1'", ""),
@@ -192,7 +196,6 @@ fn lost_rows_fail_and_repeated_or_mislabeled_ones_get_a_warning() -> anyhow::Res
         (set, "'keep-the-buffer'", "more than once"),
         ("", "'need-a-row'", "without rows"),
         ("", "'label-sorted'", r#"has row 2 (id "P-2") before row 1 (id "P-1"), but their labels "T0001" and "T0000""#),
-        (set, "'label-sorted'\nfirst = '1'", "\"T0002\" is given to a row that the builder did not get"),
     ] {
         let bundle = misbehaving(manifest, "", &format!("behaviour = {behaviour}"))?;
         with_payees(&bundle)?;
