@@ -21,7 +21,13 @@ async fn reading_a_kept_file_needs_the_role_and_is_audited_until_the_file_is_rem
     let listed = operator.get("/v1/jobs/a/files").is(200, &["\"rows\":2", "\"name\":\"a.csv\""]);
     let sha256 = listed.at("/files/0/sha256");
     let kept = || api_host.ok("waybill job explain a --full --json").json()["details"]["kept_files"][0].clone();
-    assert_eq!(kept()["sha256"], sha256);
+    // The command prints times in another form than the API.
+    let (mut shown, file) = (kept(), &listed.json["files"][0]);
+    for time in ["built_at", "kept_until"] {
+        assert_eq!(shown[time].as_str().unwrap()[..19].replace(' ', "T"), file[time].as_str().unwrap()[..19]);
+        shown[time] = file[time].clone();
+    }
+    assert_eq!(&shown, file);
     assert_eq!(operator.get("/v1/jobs/a").at("/kept_files/0/name"), "a.csv");
     operator.get("/v1/jobs/a/download").is(403, &["downloader"]);
     api_host
