@@ -2,8 +2,8 @@
 --
 -- The built file waits as a kept file. It can need approval for two reasons:
 -- - The destination has `approval = true`. This takes a second person, who has not created or edited the job.
--- - The file is suspicious, because it is small or repeats another delivery (`waits_because`). Its author may approve
---   it.
+-- - The file is suspicious, because it is small, repeats another delivery, or was built under a bundle whose signer has
+--   been revoked (`waits_because`). Its author may approve it.
 --
 -- A delivery's authors are the people who have created or edited one of its jobs. A set is approved as a whole, through
 -- the job that built it and sends its last file. Its other files are sent by member jobs (see sql/sets/members.sql).
@@ -203,3 +203,38 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION announce_wait_for_approval IS
     'Emits the event job.awaits_approval if the job''s file needs an approval.';
+
+CREATE FUNCTION require_new_approval(of_job uuid, why text) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+DECLARE
+    this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job AND status = 'Queued');
+    of_set uuid := set_of(this_job);
+    unsent uuid[];
+    marked uuid[];
+BEGIN
+    -- A partner that has a part of a set needs the rest.
+    IF this_job.id IS NULL OR job_in_recovery_mode(this_job) OR set_has_begun(of_set) THEN
+        RETURN false;
+    END IF;
+    unsent := ARRAY(
+        SELECT (job).id FROM jobs_of_set(of_set) WHERE (job).status IN ('Queued', 'Running')
+    ) || this_job.id;
+    WITH changed AS (
+        UPDATE kept_files
+        SET waits_because = concat_ws(' ', why, waits_because), approved_by = NULL, approved_at = NULL,
+            approved_by_second_person = false, token_issued_by = NULL
+        WHERE job_id = ANY (unsent) AND is_fixed AND strpos(coalesce(waits_because, ''), why) = 0
+        RETURNING job_id
+    )
+    SELECT array_agg(job_id) INTO marked FROM changed;
+    PERFORM announce_wait_for_approval(id)
+    FROM export_jobs
+    WHERE id = ANY (marked) AND (member_of IS NULL OR replaces_job_id IS NOT NULL);
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION require_new_approval IS
+    'Makes the kept file of a queued job wait for an approval, together with the other files of its set, and withdraws '
+    'any earlier approval. why is the sentence that the approver reads; a file that has it already stays as it is. '
+    'Returns false and changes nothing if the job is not queued, is in recovery mode, or belongs to a set that has '
+    'begun.';
+GRANT EXECUTE ON FUNCTION require_new_approval TO waybill_worker;

@@ -142,6 +142,7 @@ BEGIN
     of_set := public.set_of(this_job);
     RETURN jsonb_build_object(
         'kept', kept,
+        'built_by', this_job.built_by,
         -- Whether an approver has refused a file of this delivery, and whether it can or must be built again.
         'unapproved_file', CASE
             WHEN this_job.replaces_job_id IS NOT NULL OR this_job.status NOT IN ('Queued', 'Running', 'Completed')

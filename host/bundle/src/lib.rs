@@ -26,7 +26,7 @@ pub use destinations::refused::RefusedDestination;
 pub use destinations::sharing::with_shared_table;
 pub use destinations::texts::{DestinationTexts, FOLDER as DESTINATIONS_FOLDER, destination_files};
 pub use destinations::version::SINGLE_QUERY_BUILDERS;
-pub use destinations::version::{BundleFacts, DestinationVersion, signers_in};
+pub use destinations::version::{BundleFacts, DestinationVersion};
 pub use destinations::written::PrivateKey;
 pub use destinations::{DestinationEntry, FILE as DESTINATIONS_FILE, carries_password};
 pub use document::{DocumentError, nearest, with_fix};

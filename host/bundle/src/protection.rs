@@ -96,7 +96,7 @@ impl UncheckedBundle {
     pub fn read(directory: &Path) -> Self {
         let read = |file: &str| {
             let bytes = files::read(&directory.join(file), files::DOCUMENT_BYTES).unwrap_or_default();
-            waybill_rules::text::decode(bytes.clone()).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned())
+            waybill_rules::text::from_utf8_or_marked(&bytes).into_owned()
         };
         let others: Vec<_> = destination_files(directory).unwrap_or_default().iter().map(|file| read(file)).collect();
         Self::parse(&read(manifest::FILE), &read(destinations::FILE), &others)

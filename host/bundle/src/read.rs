@@ -15,7 +15,7 @@ use crate::{DestinationTexts, DestinationVersion, manifest, shared_components};
 /// Reads one of the two TOML files, in any encoding that editors save.
 pub fn read_text(directory: &Path, file: &'static str) -> Result<String, BundleFault> {
     let bytes = files::read(&directory.join(file), files::DOCUMENT_BYTES).map_err(|error| unreadable(file, &error))?;
-    text::decode(bytes)
+    text::decode(&bytes)
         .map_err(|fault| BundleFault::Document(DocumentError { file, line: fault.line, what: fault.what.to_owned() }))
 }
 

@@ -37,7 +37,7 @@ pub(crate) fn check_pin(bundle: &Path, file: &str, found: Sha256) -> Result<(), 
         ),
     };
     let bytes = files::read(&bundle.join(PINS), files::DOCUMENT_BYTES).map_err(|error| error.to_string());
-    let text = bytes.and_then(|bytes| waybill_rules::text::decode(bytes).map_err(|error| error.to_string()));
+    let text = bytes.and_then(|bytes| waybill_rules::text::decode(&bytes).map_err(|error| error.to_string()));
     let text = text.map_err(|why| fault(format!("has no pin that can be read ({why})")))?;
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     let pins: Vec<_> = (lines.filter_map(|line| line.trim().split_once(char::is_whitespace)))

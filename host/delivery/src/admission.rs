@@ -3,9 +3,11 @@
 //! Every job passes this decision, however it was created and whatever has changed since.
 
 use uuid::Uuid;
-use waybill_plugin::ServedDestination;
+use waybill_plugin::{Registry, ServedDestination};
+use waybill_rules::ids::JobId;
 use waybill_rules::pieces::RunStep;
 use waybill_rules::policy::{self, Decision, FileTerms, PolicyInput, Rejection};
+use waybill_rules::stored_text::UNTRUSTED_BUNDLE;
 use waybill_store::{self as store, PolicyFacts, Pool, StoreError};
 
 /// Asks policy, and then applies the rules that depend on the served bundle or on the delivery's other jobs.
@@ -15,7 +17,15 @@ pub(super) async fn decide(
     read: &PolicyFacts,
     facts: &PolicyInput<'_>,
     served: Option<&ServedDestination>,
+    registry: &Registry,
 ) -> Result<Decision, StoreError> {
+    // The job's next evaluation, which follows at once, finds that its file awaits an approval.
+    if let Some(sentence) = served.and_then(|served| untrusted_file(read, served, registry))
+        && store::kept_files::require_new_approval(pool, JobId(job), &sentence).await?
+    {
+        tracing::warn!(%job, why = sentence, "a waiting file needs an approval");
+        return Ok(Decision::Later { after: std::time::Duration::ZERO, code: "approval", sentence });
+    }
     // A run whose pieces have all arrived needs no attempt. Its wake-up is delivered again at once, and is then
     // deleted.
     if let Some(pieces) = read.conditions.awaited_pieces().filter(|pieces| pieces.next == Some(RunStep::Complete))
@@ -35,6 +45,15 @@ pub(super) async fn decide(
         rejection => rejection,
     };
     Ok(rejection.map_or(decision, Decision::Reject))
+}
+
+/// Says why the job's file needs an approval after a signer was revoked, unless it has been asked for already.
+fn untrusted_file(read: &PolicyFacts, served: &ServedDestination, registry: &Registry) -> Option<String> {
+    let kept = read.conditions.fixed_file()?;
+    if kept.waits_because.as_ref().is_some_and(|why| why.contains(UNTRUSTED_BUNDLE)) {
+        return None;
+    }
+    registry.objection_to_file(&served.bundle, read.conditions.built_by.as_ref()?)
 }
 
 fn refused_file(read: &PolicyFacts, served: &ServedDestination) -> Option<Rejection> {

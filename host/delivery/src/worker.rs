@@ -284,10 +284,11 @@ impl WakeupHandler {
         if let Some((destination, rules)) = facts.destination.as_mut().zip(own_rules.as_deref()) {
             destination.rules = rules;
         }
-        let decision = match admission::decide(&self.pool, wakeup.job, &read, &facts, served.as_ref()).await {
-            Ok(decision) => decision,
-            Err(error) => return self.leave(wakeup, &error),
-        };
+        let decision =
+            match admission::decide(&self.pool, wakeup.job, &read, &facts, served.as_ref(), &self.registry).await {
+                Ok(decision) => decision,
+                Err(error) => return self.leave(wakeup, &error),
+            };
         match decision {
             Decision::Reject(rejection) => {
                 let document = serde_json::to_value(&rejection).unwrap_or_default();

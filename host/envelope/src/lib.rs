@@ -26,7 +26,7 @@ pub use crate::opening::{
 };
 pub use crate::recipient::{Recipient, check_readable, recipients};
 pub use crate::signer::Signer;
-pub use crate::unpacking::{PackedFile, gunzip, is_utf16, unzip, utf16_to_utf8};
+pub use crate::unpacking::{PackedFile, gunzip, unzip};
 
 #[derive(Default)]
 pub struct Envelope {

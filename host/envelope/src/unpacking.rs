@@ -1,6 +1,6 @@
-//! Takes a partner's files out of gzip or a ZIP archive, and converts UTF-16. The caller limits the size of the output.
+//! Takes a partner's files out of gzip or a ZIP archive. The caller limits the size of the output.
 
-use std::io::{self, BufWriter, Read, Seek, Write};
+use std::io::{self, Read, Seek, Write};
 
 use crate::opening::OpenError;
 
@@ -93,33 +93,6 @@ fn damaged_zip<E>(_: E) -> OpenError {
     OpenError::damaged("ZIP")
 }
 
-/// True if a file begins with a byte order mark of UTF-16.
-pub fn is_utf16(start: &[u8]) -> bool {
-    matches!(start, [0xff, 0xfe, ..] | [0xfe, 0xff, ..])
-}
-
-/// Converts a file that begins with such a mark to UTF-8 without one.
-pub fn utf16_to_utf8(mut file: impl Read, output: &mut dyn Write) -> Result<(), OpenError> {
-    let damaged = || OpenError::damaged("UTF-16");
-    let mut mark = [0; 2];
-    file.read_exact(&mut mark).map_err(|_| damaged())?;
-    let unit = if mark == [0xff, 0xfe] { u16::from_le_bytes } else { u16::from_be_bytes };
-    let (mut bytes, mut is_whole) = (io::BufReader::new(file).bytes(), true);
-    let units = std::iter::from_fn(|| {
-        if let (Ok(first), Some(Ok(second))) = (bytes.next()?, bytes.next()) {
-            return Some(unit([first, second]));
-        }
-        is_whole = false;
-        None
-    });
-    let mut output = BufWriter::new(output);
-    for character in char::decode_utf16(units) {
-        let character = character.map_err(|_| damaged())?;
-        output.write_all(character.encode_utf8(&mut [0; 4]).as_bytes()).map_err(|_| damaged())?;
-    }
-    output.flush().ok().filter(|()| is_whole).ok_or_else(damaged)
-}
-
 /// Fails once more bytes were read than are allowed.
 struct Rationed<'a, R> {
     file: R,
@@ -138,21 +111,5 @@ impl<R: Read> Read for Rationed<'_, R> {
 impl<R: Seek> Seek for Rationed<'_, R> {
     fn seek(&mut self, to: io::SeekFrom) -> io::Result<u64> {
         self.file.seek(to)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn utf16_is_converted_in_both_orders_unless_it_is_cut_off() {
-        for bytes_of in [u16::to_le_bytes, u16::to_be_bytes] {
-            let file: Vec<u8> = "\u{feff}Groß 𝄞".encode_utf16().flat_map(bytes_of).collect();
-            let mut output = Vec::new();
-            utf16_to_utf8(&file[..], &mut output).unwrap();
-            assert_eq!(output, "Groß 𝄞".as_bytes());
-            assert!((1..=3).all(|cut| utf16_to_utf8(&file[..file.len() - cut], &mut output).is_err()));
-        }
     }
 }

@@ -108,12 +108,10 @@ impl Keeping {
 
     /// A label and a few words for each of the four rules.
     pub fn in_words(&self) -> [(&'static str, String); 4] {
-        const DAY: u64 = 86_400;
         let either = |is_set, set: &str, unset: &str| if is_set { set } else { unset }.to_owned();
         let kept = match self.keep_files_seconds {
             None => "none after their delivery".to_owned(),
-            Some(seconds) if seconds % DAY == 0 => format!("for {} after sending", counted(seconds / DAY, "day")),
-            Some(seconds) => format!("for {} after sending", humantime::format_duration(Duration::from_secs(seconds))),
+            Some(seconds) => format!("for {} after sending", crate::words::period(Duration::from_secs(seconds))),
         };
         [
             ("Kept files", kept),

@@ -1,10 +1,8 @@
 //! Formats times, states, counts and quoted text for use in sentences.
 
-use std::time::Duration;
-
 use time::OffsetDateTime;
 use waybill_rules::job::status::{FailureReason, Status};
-pub use waybill_rules::text::grouped;
+pub use waybill_rules::text::{counted, grouped, period};
 use waybill_rules::zone::Zone;
 use waybill_store::DestinationPause;
 
@@ -114,16 +112,6 @@ pub fn without_commands(text: &str) -> String {
     kept.collect::<Vec<_>>().join(" ")
 }
 
-/// An agreed period, in the largest unit that divides it.
-pub(super) fn period(period: Duration) -> String {
-    let seconds = period.as_secs();
-    match (seconds % 86_400, seconds % 3_600) {
-        (0, _) if seconds > 0 => counted(seconds / 86_400, "day"),
-        (_, 0) if seconds > 0 => counted(seconds / 3_600, "hour"),
-        _ => counted(seconds, "second"),
-    }
-}
-
 /// The beginning of a digest.
 pub fn short(digest: &str) -> String {
     digest.chars().take(12).collect::<String>() + "…"
@@ -163,16 +151,10 @@ pub(crate) fn shown_line(line: &str) -> String {
     line.chars().take(LONGEST_LINE).map(pictured).chain(line.chars().nth(LONGEST_LINE).map(|_| '…')).collect()
 }
 
-/// `1 time`, `2 times`.
-pub fn counted(count: impl Into<u64>, one: &str) -> String {
-    match count.into() {
-        1 => format!("1 {one}"),
-        count => format!("{} {one}s", grouped(count)),
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
@@ -184,7 +166,9 @@ mod tests {
 
     #[test]
     fn a_period_has_its_largest_whole_unit() {
-        for (seconds, said) in [(1, "1 second"), (90, "90 seconds"), (3_600, "1 hour"), (172_800, "2 days")] {
+        for (seconds, said) in
+            [(1, "1 second"), (90, "90 seconds"), (120, "2 minutes"), (3_600, "1 hour"), (172_800, "2 days")]
+        {
             assert_eq!(period(Duration::from_secs(seconds)), said);
         }
     }

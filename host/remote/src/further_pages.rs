@@ -33,7 +33,7 @@ impl PagesSoFar {
         let header = headers.iter().find(|(name, value)| self.announces_more(name, value));
         header
             .map(|(name, _)| format!("header:{name}"))
-            .or_else(|| self.sign_in(std::str::from_utf8(body).ok()?.trim_start_matches('\u{feff}'), MOST_LEVELS))
+            .or_else(|| self.sign_in(&waybill_rules::text::from_utf8_or_marked(body), MOST_LEVELS))
     }
 
     /// The lists are not parsed, so a large page needs no more memory.

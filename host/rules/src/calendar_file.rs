@@ -17,11 +17,10 @@ const A_RANGE: &str =
     "this line seems to have a range of days; give each day off a line of its own, and put # before a comment";
 
 /// Returns each day off as `2026-12-25`, or as `12-25` for every year.
-pub fn days_off(bytes: Vec<u8>) -> Result<BTreeSet<String>, NotText> {
+pub fn days_off(bytes: &[u8]) -> Result<BTreeSet<String>, NotText> {
     // Only the dates are read, so the names beside them may be in any code page.
-    let is_utf16 = bytes.contains(&0);
-    let text = if is_utf16 { text::decode(bytes)? } else { String::from_utf8_lossy(&bytes).into_owned() };
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
+    let text = text::from_utf8_or_marked(bytes).replace("\r\n", "\n").replace('\r', "\n");
+    text::refuse_nul(&text)?;
     let (mut days, mut events) = (BTreeSet::new(), Events::default());
     let is_icalendar = text.trim_start().starts_with("BEGIN:VCALENDAR");
     for (line, number) in text.lines().zip(1..) {
@@ -170,7 +169,7 @@ mod tests {
     use super::*;
 
     fn read(bytes: &[u8]) -> String {
-        days_off(bytes.to_vec()).map_or_else(|fault| fault.to_string(), |days| Vec::from_iter(days).join(" "))
+        days_off(bytes).map_or_else(|fault| fault.to_string(), |days| Vec::from_iter(days).join(" "))
     }
 
     fn icalendar(event: &str) -> Vec<u8> {

@@ -104,8 +104,8 @@ pub struct KeptFile {
     /// The file must not be sent before a person approves it. This stays true if its job ends without an approval.
     pub awaits_approval: bool,
     pub needs_second_person: bool,
-    /// Sentences that say why it waits: the file is small, has the content of another delivery, or follows one that was
-    /// refused.
+    /// Sentences that say why it waits: the file is small, has the content of another delivery, follows one that was
+    /// refused, or was built under a revoked signer's bundle.
     pub waits_because: Option<String>,
     pub approved_by: Option<String>,
     /// The author of the job who had issued the approver's token, if one had.

@@ -11,6 +11,8 @@ pub mod calendar_file;
 pub mod counting;
 pub mod covered_periods;
 pub mod dated_folders;
+#[path = "../../../plugins/readers/csv-answers/src/delimiter.rs"]
+pub mod delimiter;
 pub mod environment;
 pub mod expected;
 pub mod export_size;

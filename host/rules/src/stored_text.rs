@@ -30,6 +30,8 @@ pub const FOLDER_IS_MISSING: &str = "is missing: set the option make_directories
 pub const NAME_IS_OURS: &str = "already has the final name";
 /// Why a file awaits an approval, followed by the earlier delivery.
 pub const SAME_CONTENT: &str = "the same content as the delivery";
+/// Why a file awaits an approval, or has needed one, after a signer's key was revoked.
+pub const UNTRUSTED_BUNDLE: &str = "built under a bundle that is no longer trusted";
 
 /// Between a server and its reply.
 pub const ANSWERED: &str = "answered";

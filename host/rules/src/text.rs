@@ -1,6 +1,10 @@
 //! Decodes text files as editors save them, and points out characters that only look like plain ones.
 
+use std::borrow::Cow;
 use std::io;
+use std::time::Duration;
+
+use encoding_rs::UTF_8;
 
 /// The error for bytes that are not valid text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -12,31 +16,32 @@ pub struct NotText {
     pub what: &'static str,
 }
 
-/// UTF-8, or UTF-16 with its byte order mark. The mark stays in the text.
-pub fn decode(bytes: Vec<u8>) -> Result<String, NotText> {
-    let text = match bytes.as_slice() {
-        [0xff, 0xfe, ..] => utf16(&bytes, u16::from_le_bytes)?,
-        [0xfe, 0xff, ..] => utf16(&bytes, u16::from_be_bytes)?,
-        _ => String::from_utf8(bytes).map_err(|error| {
-            let before = error.as_bytes().utf8_chunks().next().map_or("", |chunk| chunk.valid());
-            fault(
-                before,
-                "it has a byte that is not UTF-8, such as an accent in a Windows code page; save the file as UTF-8",
-            )
-        })?,
-    };
-    match text.split_once('\0') {
-        Some((before, _)) => {
-            Err(fault(before, "it has a NUL, as UTF-16 without a byte order mark does; save the file as UTF-8"))
-        }
-        None => Ok(text),
+/// Reads UTF-8, or UTF-16 with its byte order mark, and drops the mark. Any other byte becomes U+FFFD.
+pub fn from_utf8_or_marked(bytes: &[u8]) -> Cow<'_, str> {
+    UTF_8.decode(bytes).0
+}
+
+/// Like [`from_utf8_or_marked`], but it refuses other bytes, and a NUL.
+pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
+    let (text, encoding, is_invalid) = UTF_8.decode(bytes);
+    match text.split_once(char::REPLACEMENT_CHARACTER).filter(|_| is_invalid) {
+        Some((before, _)) if encoding == UTF_8 => Err(fault(
+            before,
+            "it has a byte that is not UTF-8, such as an accent in a Windows code page; save the file as UTF-8",
+        )),
+        Some((before, _)) => Err(fault(before, "it starts as UTF-16 but is not valid UTF-16; save the file as UTF-8")),
+        None => refuse_nul(&text).map(|()| text.into_owned()),
     }
 }
 
-/// As [`decode`], without the mark, for `fs::read(path).and_then(…)`.
-pub fn from_file(bytes: Vec<u8>) -> io::Result<String> {
-    let text = decode(bytes).map_err(|fault| io::Error::new(io::ErrorKind::InvalidData, fault))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+pub(crate) fn refuse_nul(text: &str) -> Result<(), NotText> {
+    const NUL: &str = "it has a NUL, as UTF-16 without a byte order mark does; save the file as UTF-8";
+    text.split_once('\0').map_or(Ok(()), |(before, _)| Err(fault(before, NUL)))
+}
+
+/// As [`decode`], for `fs::read(path).and_then(…)`.
+pub fn from_file(bytes: impl AsRef<[u8]>) -> io::Result<String> {
+    decode(bytes.as_ref()).map_err(|fault| io::Error::new(io::ErrorKind::InvalidData, fault))
 }
 
 /// Reads a file of settings up to a size limit, for `File::open(path).and_then(…)`. A wrong path may lead to a huge or
@@ -52,15 +57,6 @@ pub fn bounded(file: impl io::Read) -> io::Result<Vec<u8>> {
     }
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
-    const BROKEN: &str = "it starts as UTF-16 but is not valid UTF-16; save the file as UTF-8";
-    let ((pairs, rest), mut text) = (bytes.as_chunks(), String::new());
-    for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
-        text.push(character.map_err(|_| fault(&text, BROKEN))?);
-    }
-    if rest.is_empty() { Ok(text) } else { Err(fault(&text, BROKEN)) }
-}
-
 fn fault(before: &str, what: &'static str) -> NotText {
     NotText { line: before.matches('\n').count() + 1, what }
 }
@@ -69,7 +65,7 @@ fn fault(before: &str, what: &'static str) -> NotText {
 /// character.
 pub fn look_alike_hint(text: &str, offset: usize) -> String {
     let number = text.get(..offset).unwrap_or_default().matches('\n').count();
-    let line = text.strip_prefix('\u{feff}').unwrap_or(text).lines().nth(number).unwrap_or_default();
+    let line = text.lines().nth(number).unwrap_or_default();
     let found = line.chars().zip(1..).find_map(|(character, column)| Some((look_alike(character)?, column)));
     found.map_or_default(|(what, column)| format!("; column {column} has {what}"))
 }
@@ -93,4 +89,21 @@ pub fn look_alike(character: char) -> Option<String> {
 /// Formats a number like `1,234,567`.
 pub fn grouped(number: u64) -> String {
     if number < 1000 { number.to_string() } else { format!("{},{:03}", grouped(number / 1000), number % 1000) }
+}
+
+/// Formats a count like `1 time` or `2,000 times`.
+pub fn counted(count: impl Into<u64>, one: &str) -> String {
+    match count.into() {
+        1 => format!("1 {one}"),
+        count => format!("{} {one}s", grouped(count)),
+    }
+}
+
+/// Formats a length of time in its largest whole unit, like `2 days` or `90 seconds`.
+pub fn period(period: Duration) -> String {
+    let seconds = period.as_secs();
+    let units = [(86_400, "day"), (3_600, "hour"), (60, "minute")];
+    let fitting = units.into_iter().find(|(length, _)| seconds >= *length && seconds.is_multiple_of(*length));
+    let (length, unit) = fitting.unwrap_or((1, "second"));
+    counted(seconds / length, unit)
 }

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use waybill_bundle::{ComponentFile, Manifest};
+use waybill_bundle::{AnswerTerms, ComponentFile, Manifest};
 use waybill_plugin::{Bundle, Destination};
 use waybill_rules::rows::DELIVERED_UNTIL;
 use waybill_rules::schedule::{PERIOD, Schedule};
@@ -19,7 +19,12 @@ pub(crate) fn of_bundle(bundle: &Bundle) -> Vec<String> {
         let notes = of_rows(destination).into_iter().chain(of_jobs(&bundle.manifest, destination));
         notes.chain(of_builds).flatten().collect::<Vec<_>>()
     };
-    let notes: BTreeSet<_> = bundle.destinations.iter().flat_map(|one| of_destination(one)).collect();
+    let mut notes: BTreeSet<_> = bundle.destinations.iter().flat_map(|one| of_destination(one)).collect();
+    let expects_utf_8 = |terms: &AnswerTerms| terms.encoding.is_none() && terms.default_encodings().len() == 1;
+    notes.extend(bundle.manifest.answers().iter().any(expects_utf_8).then_some(
+        "An answer that is not in UTF-8, and does not declare its encoding, now needs attention. If the partner uses \
+         another encoding, set it under [answers], as in `encoding = \"windows-1252\"`.",
+    ));
     notes.into_iter().map(str::to_owned).collect()
 }
 

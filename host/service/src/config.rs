@@ -96,7 +96,7 @@ impl Config {
                 let bytes = std::fs::File::open(path)
                     .and_then(waybill_rules::text::bounded)
                     .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
-                let text = waybill_rules::text::decode(bytes)
+                let text = waybill_rules::text::decode(&bytes)
                     .map_err(|fault| ConfigError::Wrong { path: path.to_owned(), what: fault.to_string() })?;
                 parse(path, &text)?
             }

@@ -3,6 +3,7 @@
 //! The first line names the columns, each as `name` for text or as `name:type`. An empty field is a missing value.
 
 use serde_json::Value as Json;
+use waybill_rules::delimiter::delimiter_of;
 
 use crate::Column;
 use crate::typed_rows::{RowsFault, Table, checked_columns, typed_row};
@@ -20,11 +21,9 @@ pub(crate) fn parse(text: &str) -> Result<Table, RowsFault> {
     Ok((columns, rows))
 }
 
-/// Creates a reader for the delimiter that is most frequent in the first line of `start`.
+/// `start` is the beginning of the file.
 pub(crate) fn reader<R: std::io::Read>(start: &str, file: R) -> csv::Reader<R> {
-    let first = start.split(['\r', '\n']).find(|line| !line.is_empty()).unwrap_or_default();
-    let delimiter = (*b"\t;,").into_iter().max_by_key(|byte| first.matches(char::from(*byte)).count());
-    csv::ReaderBuilder::new().delimiter(delimiter.unwrap_or(b',')).flexible(true).from_reader(file)
+    csv::ReaderBuilder::new().delimiter(delimiter_of(start.as_bytes())).flexible(true).from_reader(file)
 }
 
 pub(crate) fn columns_of(header: &csv::StringRecord) -> Result<Vec<Column>, String> {

@@ -40,18 +40,16 @@ impl FileRows {
     pub fn read(path: &Path) -> Result<Self, RowsFault> {
         let bytes =
             std::fs::read(path).map_err(|error| RowsFault { line: 0, what: format!("it cannot be read ({error})") })?;
-        let text = waybill_rules::text::decode(bytes)
+        let text = waybill_rules::text::decode(&bytes)
             .map_err(|fault| RowsFault { line: fault.line, what: fault.what.to_owned() })?;
         if !path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("csv")) {
             return Self::parse(&text);
         }
-        let (columns, rows) = super::csv_rows::parse(text.trim_start_matches('\u{feff}'))?;
+        let (columns, rows) = super::csv_rows::parse(&text)?;
         Ok(Self { columns: columns.into(), rows: rows.into(), given: 0, batches: 0 })
     }
 
     pub fn parse(text: &str) -> Result<Self, RowsFault> {
-        // Some editors begin a file with a byte order mark.
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let mut lines =
             text.lines().enumerate().map(|(at, line)| (at + 1, line)).filter(|(_, line)| !line.trim().is_empty());
         let Some((at, first)) = lines.next() else {
@@ -139,7 +137,7 @@ mod tests {
 
     #[tokio::test]
     async fn plg_06_rows_of_a_file_come_in_order_and_in_batches() {
-        let text = format!("\u{feff}{COLUMNS}\r\n[1,\"a\",\"AP8=\",{{\"x\":1}}]\n\n[2,null,null,\"[1, 2]\"]\n");
+        let text = format!("{COLUMNS}\r\n[1,\"a\",\"AP8=\",{{\"x\":1}}]\n\n[2,null,null,\"[1, 2]\"]\n");
         let mut rows = FileRows::parse(&text).unwrap();
         assert_eq!(rows.columns()[1].of, "text");
         let first = rows.next(1).await.unwrap();

@@ -39,7 +39,7 @@ impl Login {
             }
             None => std::io::stdin().lines().next().transpose()?.unwrap_or_default(),
         };
-        let token = token.trim_start_matches('\u{feff}').trim().to_owned();
+        let token = waybill_rules::text::from_utf8_or_marked(token.as_bytes()).trim().to_owned();
         let me = Client::new(&server, &token)?
             .call(&access::WhoAmI::ROUTE, serde_json::Map::new(), None, None, None)
             .await?;

@@ -17,12 +17,11 @@ pub(super) fn complete(path: &Path) -> anyhow::Result<(Passwords, Option<String>
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         read => read?,
     };
-    let mut passwords = Vec::new();
+    let (without_mark, mut passwords) = (waybill_rules::text::from_utf8_or_marked(text.as_bytes()), Vec::new());
     let mut added = String::from(if text.is_empty() || text.ends_with('\n') { "" } else { "\n" });
     for role in Role::ALL.iter().copied().filter(|role| *role != Role::Owner) {
         let variable = password_variable(role);
-        let mut lines =
-            text.trim_start_matches('\u{feff}').lines().rev().map(|line| line.trim().trim_start_matches("export "));
+        let mut lines = without_mark.lines().rev().map(|line| line.trim().trim_start_matches("export "));
         let password = if let Some(value) = lines.find_map(|line| line.strip_prefix(&variable)?.strip_prefix('=')) {
             literal(value)
                 .ok_or_else(|| {

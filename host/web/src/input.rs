@@ -103,10 +103,10 @@ pub(crate) async fn bounded_body(headers: &HeaderMap, body: Body, most: usize) -
 
 async fn read_body(headers: &HeaderMap, body: Body, most: usize) -> Result<Map<String, Value>, Problem> {
     let bytes = bounded_body(headers, body, most).await?;
-    match bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes) {
-        [] => Ok(Map::new()),
-        json => serde_json::from_slice(json)
-            .map_err(|error| invalid(format!("the body must be a JSON object in UTF-8: {error}"))),
+    let refuse = |why: String| invalid(format!("the body must be a JSON object in UTF-8: {why}"));
+    match waybill_rules::text::decode(&bytes).map_err(|fault| refuse(fault.to_string()))?.as_str() {
+        "" => Ok(Map::new()),
+        json => serde_json::from_str(json).map_err(|error| refuse(error.to_string())),
     }
 }
 

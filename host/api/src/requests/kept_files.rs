@@ -44,7 +44,7 @@ pub struct PreviewKeptFile {
     pub lines: Option<u8>,
     /// The maximum number of rows per query; 20 by default. The first 5,000 are kept.
     pub rows: Option<u16>,
-    /// Such as `windows-1250`. By default it is detected.
+    /// Such as `windows-1250`. By default it is the bundle's `encoding`, or UTF-8.
     pub encoding: Option<String>,
 }
 

@@ -76,5 +76,5 @@ fn read_file(bundle: &Path, file: &str) -> Result<BTreeSet<String>, String> {
     }
     let bytes = files::read(&bundle.join(file), files::DOCUMENT_BYTES)
         .map_err(|error| format!("the calendar {file} cannot be read: {error}"))?;
-    calendar_file::days_off(bytes).map_err(|fault| format!("the calendar {file} {fault}"))
+    calendar_file::days_off(&bytes).map_err(|fault| format!("the calendar {file} {fault}"))
 }

@@ -118,7 +118,7 @@ fn read_other(bundle: &Path, file: &str) -> Result<String, BundleFault> {
         return Err(BundleFault::Component { file: file.to_owned(), what });
     }
     let bytes = crate::files::read(&path, crate::files::DOCUMENT_BYTES).map_err(|error| unreadable(file, &error))?;
-    let text = waybill_rules::text::decode(bytes).map_err(|fault| {
+    let text = waybill_rules::text::decode(&bytes).map_err(|fault| {
         fault_in(file, DocumentError { file: FOLDER, line: fault.line, what: fault.what.to_owned() })
     })?;
     Ok(text.replace("\r\n", "\n"))

@@ -36,7 +36,7 @@ pub struct DestinationVersion {
     /// The comments and layout of the entry do not change it, nor does the version of this program.
     pub digest: String,
     /// The revision and the builders, as a job records them and a search names them: `revision:3 builder:0123456789ab`.
-    /// Each signer follows, as in `signer:ada@example.com`.
+    /// Each signer follows, as in `signer:ada@example.com`, and then what identifies their signatures.
     pub built_by: String,
     /// The digest of the queries and of the settings that choose among them.
     pub query_digest: String,
@@ -138,7 +138,7 @@ impl BundleFacts<'_> {
 
     fn built_by(&self) -> serde_json::Result<String> {
         /// No more fit into an entry of the database's index.
-        const MOST_BUILDERS: usize = 100;
+        const MOST_BUILDERS: usize = 90;
         let revision = self.derived_revision()?.unwrap_or_else(|| self.manifest.revision.to_string());
         let builders = std::iter::once(&self.builder).chain(self.member_builders.values()).take(MOST_BUILDERS);
         let builders: Vec<_> = builders.map(ToString::to_string).map(|one| format!("builder:{one:.12}")).collect();
@@ -170,16 +170,9 @@ fn trust_files(entry: &Value) -> Vec<(String, String)> {
     own.chain(of_sources).chain(url_files).map(|(key, file)| (key.to_owned(), file.to_owned())).collect()
 }
 
-const SIGNER: &str = " signer:";
-
-/// The signers that a job's `built_by` names.
-pub fn signers_in(built_by: &str) -> Vec<String> {
-    built_by.split(SIGNER).skip(1).map(str::to_owned).collect()
-}
-
 impl DestinationVersion {
     pub fn record_signers(&mut self, signed: &Signed) {
-        self.built_by.extend(signed.signers.iter().flat_map(|name| [SIGNER, name]));
+        self.built_by += &signed.provenance();
         self.signed = Some(signed.clone());
     }
 

@@ -99,9 +99,9 @@ fn read(directory: &Path, file: &str) -> Result<String, String> {
         );
     }
     let bytes = files::read(&path, files::DOCUMENT_BYTES).map_err(|error| format!("cannot be read: {error}"))?;
-    let text = waybill_rules::text::decode(bytes).map_err(|fault| fault.to_string())?;
+    let text = waybill_rules::text::decode(&bytes).map_err(|fault| fault.to_string())?;
     if text.contains("PRIVATE KEY") {
         return Err("is a private key, which no plugin may see; a signing key is named in destinations.toml".to_owned());
     }
-    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
+    Ok(text.replace("\r\n", "\n"))
 }

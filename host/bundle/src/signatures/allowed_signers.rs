@@ -66,10 +66,14 @@ impl AllowedSigners {
         Err(why)
     }
 
-    /// How many different people the file allows to sign.
-    pub(super) fn people(&self) -> usize {
+    pub(super) fn keys(&self) -> impl Iterator<Item = &KeyData> {
+        self.entries.iter().map(|entry| &entry.key)
+    }
+
+    /// The people whom the file allows to sign.
+    pub(super) fn people(&self) -> std::collections::BTreeSet<&str> {
         let usable = self.entries.iter().filter(|entry| entry.unusable.is_none());
-        usable.map(|entry| self.name_of(entry)).collect::<std::collections::BTreeSet<_>>().len()
+        usable.map(|entry| self.name_of(entry)).collect()
     }
 
     /// Lines that share a name or a key belong to one person, who is called by the first name on the first of them.
@@ -177,7 +181,7 @@ mod tests {
     fn lines_that_share_a_name_or_a_key_are_one_person() {
         let text = "# finance\n\nada #1 laptop\r\n\"a.byron,Ada\"\t#2\nlovelace #2\nlovelace #3\nbob #4";
         assert_eq!([1, 2, 3, 4].map(|key| person(text, key).unwrap()), ["ada", "ada", "ada", "bob"]);
-        assert_eq!(signers(text).people(), 2);
+        assert_eq!(signers(text).people().len(), 2);
     }
 
     #[test]

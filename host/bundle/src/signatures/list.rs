@@ -67,6 +67,12 @@ impl FileList {
         Some(Self { created, files: lines.map(entry).collect::<Option<_>>()? })
     }
 
+    /// The first 128 bits of a digest that leaves out the date.
+    pub(super) fn digest_of_files(&self) -> String {
+        let undated = Self { created: OffsetDateTime::UNIX_EPOCH, files: self.files.clone() };
+        format!("{:.32}", digest_of(undated.text().as_bytes()).to_string())
+    }
+
     pub fn text(&self) -> String {
         let head = format!("{FIRST_LINE}\ncreated {}\n", format_time(self.created));
         self.files.iter().fold(head, |text, (name, digest)| text + &format!("{digest}  {name}\n"))

@@ -5,6 +5,7 @@
 
 mod allowed_signers;
 mod list;
+mod provenance;
 mod signed;
 
 use std::collections::BTreeSet;
@@ -19,6 +20,7 @@ use waybill_rules::text;
 
 pub use self::allowed_signers::AllowedSigners;
 pub use self::list::{FILE as LIST_FILE, FileList, as_text, covered, digest_of};
+pub use self::provenance::{Trust, readable_part, signers_in};
 pub use self::signed::{Signed, SignedCopy};
 use crate::DestinationVersion;
 use crate::error::BundleFault;
@@ -57,7 +59,7 @@ impl SignaturePolicy {
         let bytes = std::fs::File::open(&self.allowed_signers).and_then(text::bounded);
         let bytes = bytes.map_err(|error| format!("the allowed signers in {file} cannot be read ({error})"))?;
         // OpenSSH does not mind the encoding of a comment.
-        let text = text::from_file(bytes.clone()).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
+        let text = text::from_utf8_or_marked(&bytes);
         let allowed = AllowedSigners::parse(&text);
         if allowed == AllowedSigners::default() { Err(format!("{file} lists no signers")) } else { Ok(allowed) }
     }
@@ -71,7 +73,7 @@ impl SignaturePolicy {
 
     /// Says that no bundle can get enough signatures, if that is so.
     pub fn shortage_of(&self, allowed: &AllowedSigners) -> Option<String> {
-        let (people, file) = (allowed.people(), self.allowed_signers.display());
+        let (people, file) = (allowed.people().len(), self.allowed_signers.display());
         (people < self.required.into()).then(|| {
             format!(
                 "{} people must sign, but {file} allows only {people}; lines that share a name or a key are one person",
@@ -119,8 +121,11 @@ impl SignaturePolicy {
         for name in names.iter().take(MOST_SIGNATURE_FILES) {
             match signer_of(&bundle.join(name), &text, &allowed, list.created..now) {
                 Ok((person, key)) => {
-                    keys.push(key);
-                    if !signers.insert(person) {
+                    // A job records only the first keys, so they should be those of different people.
+                    if signers.insert(person) {
+                        keys.insert(signers.len() - 1, key);
+                    } else {
+                        keys.push(key);
                         ignored += &format!("; {name} is a second signature of {person}");
                     }
                 }
@@ -129,8 +134,8 @@ impl SignaturePolicy {
         }
         let signers: Vec<_> = signers.into_iter().take(MOST_SIGNERS.into()).map(str::to_owned).collect();
         if signers.len() >= required {
-            let copy = SignedCopy::of(&list);
-            return Ok((list, Signed { signers, copy, keys, verified_at: now }));
+            let (copy, files) = (SignedCopy::of(&list), list.digest_of_files());
+            return Ok((list, Signed { signers, copy, files, keys, verified_at: now }));
         }
         let by = if signers.is_empty() { String::new() } else { format!(", by {}", signers.join(", ")) };
         let count = signers.len();

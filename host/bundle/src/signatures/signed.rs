@@ -25,6 +25,8 @@ pub struct Signed {
     /// Their names, as the allowed signers had them.
     pub signers: Vec<String>,
     pub copy: SignedCopy,
+    /// Two copies with the same files have the same value here, whenever they were signed.
+    pub(super) files: String,
     /// The keys of the signatures that counted.
     pub(super) keys: Vec<KeyData>,
     pub(super) verified_at: OffsetDateTime,

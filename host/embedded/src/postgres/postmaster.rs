@@ -7,6 +7,8 @@ use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+
 use crate::process;
 
 /// Where a running server is reached: `host` of a connection is the socket's directory.
@@ -19,14 +21,10 @@ pub struct Address {
 impl Address {
     /// Returns a PostgreSQL URL. It has no password, because anyone who can reach the socket may log in.
     pub fn url(&self, role: &str, database: &str) -> String {
-        let host = percent_encode(self.socket_directory.as_os_str().as_bytes());
+        const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+        let host = percent_encode(self.socket_directory.as_os_str().as_bytes(), RESERVED);
         format!("postgres://{role}@{host}:{}/{database}", self.port)
     }
-}
-
-fn percent_encode(bytes: &[u8]) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    bytes.iter().map(|byte| if plain(*byte) { char::from(*byte).to_string() } else { format!("%{byte:02X}") }).collect()
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -195,7 +195,7 @@ impl DeliveryReceipt {
             token_issued_by: kept.and_then(|kept| kept.token_issued_by.clone()),
             settings_signed_by: (events.iter().rfind(|event| event.kind == EventKind::Claimed))
                 .and_then(|claim| text(claim, "/built_by"))
-                .map_or_default(waybill_bundle::signers_in),
+                .map_or_default(waybill_bundle::signatures::signers_in),
             proof: proof.map(str::to_owned),
             evidence: because(events),
             answer,

@@ -124,7 +124,7 @@ fn of_event(event: &AttemptEvent) -> String {
     match event.kind {
         EventKind::Claimed => {
             let version = event.version.map_or_default(|version| format!(" (version {version})"));
-            match text("/built_by").as_str() {
+            match waybill_bundle::signatures::readable_part(&text("/built_by")) {
                 "" => format!("Worker {worker} claimed the job{version} and started to build the file."),
                 built_by => format!("Worker {worker} claimed the job{version}. Its file is built by {built_by}."),
             }

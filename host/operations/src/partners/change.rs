@@ -70,7 +70,7 @@ impl Change {
 impl Text {
     fn of(bytes: Option<&[u8]>) -> Self {
         let bytes = bytes.unwrap_or_default();
-        let text = waybill_rules::text::from_file(bytes.to_vec())
+        let text = waybill_rules::text::decode(bytes)
             .unwrap_or_else(|_| format!("(a binary file with the SHA-256 {})", signatures::digest_of(bytes)));
         Self { lines: text.lines().map(str::to_owned).collect(), outline: Outline::of(&text) }
     }

@@ -173,9 +173,10 @@ fn answers_in_words(answers: &AnswerTerms) -> String {
     let AnswerTerms { name, period_seconds, every_seconds, most_mib, .. } = answers;
     let signed = answers.signed_by.as_ref().map_or_default(|file| format!(", signed by a key in {file}"));
     let silence = if answers.accepts_by_silence { "; silence means acceptance" } else { "" };
+    let encoding = answers.encoding.map_or_default(|name| format!(" in {name}"));
     let ways: Vec<&str> = answers.ways_to_tie().iter().map(|way| way.code()).collect();
     format!(
-        "{} of up to {most_mib} MiB{signed}, every {every_seconds} s for {period_seconds} s after a delivery; \
+        "{} of up to {most_mib} MiB{encoding}{signed}, every {every_seconds} s for {period_seconds} s after a delivery; \
          matched by {}{silence}",
         name.as_str(),
         ways.join(", ")

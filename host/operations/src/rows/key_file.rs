@@ -1,6 +1,7 @@
 //! Reads a file of row keys, as people type it or as a spreadsheet saves it.
 
 use ::csv::{ReaderBuilder, StringRecord, Trim};
+use waybill_rules::delimiter::{DELIMITERS, delimiter_of};
 
 use crate::error::OperationError;
 use crate::words::{counted, grouped};
@@ -9,7 +10,6 @@ use crate::words::{counted, grouped};
 pub const MOST_KEYS: usize = 200_000;
 pub const MOST_KEY_BYTES: usize = 8 << 20;
 
-const SEPARATORS: [u8; 4] = *b",;\t|";
 /// No key has this character, so a whole line is one value.
 const NO_SEPARATOR: u8 = 0;
 
@@ -25,7 +25,8 @@ pub(super) fn read(row_key: &[String], text: &str) -> Result<Vec<Vec<String>>, O
     if text.len() > MOST_KEY_BYTES {
         return Err(refuse(format!("has more than {} MiB, so split it", MOST_KEY_BYTES >> 20)));
     }
-    let text = text.trim_start_matches('\u{feff}');
+    let text = waybill_rules::text::from_utf8_or_marked(text.as_bytes());
+    let (text, separator) = (&*text, delimiter_of(text.as_bytes()));
     // In a file that uses quotes, the quotes decide which blanks belong to a value.
     let trim = if text.contains('"') { Trim::None } else { Trim::All };
     let lines = |separator| {
@@ -34,28 +35,17 @@ pub(super) fn read(row_key: &[String], text: &str) -> Result<Vec<Vec<String>>, O
         let is_blank = |line: &StringRecord| line.iter().all(|value| value.trim().is_empty());
         reader.from_reader(text.as_bytes()).into_records().filter(move |line| !line.as_ref().is_ok_and(is_blank))
     };
-    let first = |separator| lines(separator).next().and_then(Result::ok).unwrap_or_default();
-    let place =
-        |header: &StringRecord, column: &str| header.iter().position(|name| name.trim().eq_ignore_ascii_case(column));
-    let own_table = SEPARATORS.into_iter().find_map(|separator| {
-        let header = first(separator);
-        let places: Vec<_> = (0..header.len()).map_while(|number| place(&header, &heading(number))).collect();
-        (!places.is_empty()).then_some((separator, places, header.len()))
-    });
-    let is_own_table = own_table.is_some();
-    let with_header = own_table.or_else(|| {
-        SEPARATORS.into_iter().find_map(|separator| {
-            let header = first(separator);
-            let places = row_key.iter().map(|column| place(&header, column)).collect::<Option<_>>()?;
-            Some((separator, places, header.len()))
-        })
-    });
-    let has_header = with_header.is_some();
+    let header = lines(separator).next().and_then(Result::ok).unwrap_or_default();
+    let place = |column: &str| header.iter().position(|name| name.trim().eq_ignore_ascii_case(column));
+    let own_places: Vec<_> = (0..header.len()).map_while(|number| place(&heading(number))).collect();
+    let is_own_table = !own_places.is_empty();
+    let named = if is_own_table { Some(own_places) } else { row_key.iter().map(|column| place(column)).collect() };
+    let has_header = named.is_some();
     // Without a header, whole lines of a table would be mistaken for keys. A key that contains a separator needs a
     // header.
     let is_table =
         |separator| lines(separator).take(20).filter(|line| line.as_ref().is_ok_and(|line| line.len() > 1)).count() > 1;
-    if !has_header && row_key.len() == 1 && SEPARATORS.into_iter().any(is_table) {
+    if !has_header && row_key.len() == 1 && DELIMITERS.into_iter().any(is_table) {
         let line = crate::words::bounded(text.trim_start().lines().next().unwrap_or_default(), 80);
         return Err(refuse(format!(
             "has several columns, and its first line (“{line}”) does not name the key's column; add a header line \
@@ -63,10 +53,11 @@ pub(super) fn read(row_key: &[String], text: &str) -> Result<Vec<Vec<String>>, O
             row_key.join(", ")
         )));
     }
-    let (separator, places, width) = with_header.unwrap_or_else(|| {
-        let fitting = SEPARATORS.into_iter().find(|one| row_key.len() > 1 && first(*one).len() == row_key.len());
-        (fitting.unwrap_or(NO_SEPARATOR), (0..row_key.len()).collect(), row_key.len())
-    });
+    let (separator, places, width) = match named {
+        Some(places) => (separator, places, header.len()),
+        None if row_key.len() == 1 => (NO_SEPARATOR, vec![0], 1),
+        None => (separator, (0..row_key.len()).collect(), row_key.len()),
+    };
     let mut keys = Vec::new();
     for line in lines(separator).skip(has_header.into()) {
         let line = line.map_err(|error| refuse(format!("is not CSV ({error})")))?;

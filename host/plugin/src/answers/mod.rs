@@ -2,6 +2,7 @@
 //!
 //! No error from this module quotes the answer's content, apart from a short result code.
 
+mod decoding;
 mod keys;
 mod opening;
 
@@ -76,7 +77,7 @@ impl Bundle {
                 }
                 output.text.note_encryption(report.was_encrypted);
                 let began = Instant::now();
-                let read = self.run_reader(index, destination, name, report.content, output.clone(), time_left).await;
+                let read = self.run_reader(index, destination, name, &report, output.clone(), time_left).await;
                 let is_answer = read.map_err(|error| match (error, report.name) {
                     (AnswerError::Unreadable(why), Some(file)) if is_part_of_a_workbook(&file) => {
                         AnswerError::Unreadable(format!(
@@ -97,7 +98,7 @@ impl Bundle {
         })
     }
 
-    /// The content of an answer as its reader gets it: decrypted, verified and unpacked.
+    /// The content of an answer as its reader gets it: decrypted, verified, unpacked and decoded.
     pub fn open_answer<'a>(
         &'a self,
         index: usize,
@@ -119,12 +120,13 @@ impl Bundle {
         index: usize,
         destination: &Destination,
         name: &str,
-        content: SpoolFile,
+        report: &AnswerReport,
         output: ReaderOutput,
         timeout: Duration,
     ) -> Result<bool, AnswerError> {
         const CALL: &str = "read-answer";
         let (terms, reader) = self.reader(index)?;
+        let (content, encoding) = (&report.content, report.encoding.clone().map_err(AnswerError::Unreadable)?);
         let identity =
             CallIdentity { partner: self.partner.as_str().into(), call: CALL, job: Uuid::nil(), attempt: Uuid::nil() };
         let (memory_bytes, usage) = (self.manifest.limits.memory_bytes(), Usage::new(CALL, destination.meter.clone()));
@@ -138,7 +140,7 @@ impl Bundle {
         state.input = Some(content.clone());
         let seconds = terms.read_seconds;
         let (world, name, options) =
-            (Arc::clone(&reader.world), name.to_owned(), reader_settings(&terms.reader_options()));
+            (Arc::clone(&reader.world), name.to_owned(), reader_settings(&terms.reader_options(encoding)));
         let called =
             run(self.store(state), Bounds { timeout, limit: "read_seconds", stop: None }, |mut store| async move {
                 let outcome = world.read_answer(&mut store, &name, &options).await;
@@ -150,7 +152,7 @@ impl Bundle {
         }
         let why = match called {
             Ok((mut state, FileKind::Answer)) => {
-                return report_unread(state.reading.take(), &content, &output.findings).await.map(|()| true);
+                return report_unread(state.reading.take(), content, &output.findings).await.map(|()| true);
             }
             Ok((state, FileKind::Other)) if state.reading.as_ref().is_none_or(Reading::is_empty) => return Ok(false),
             Ok((_, FileKind::Other)) => {

@@ -1,10 +1,11 @@
-//! Unwraps an answer layer by layer (OpenPGP, then gzip or ZIP, then UTF-16), writing each result to a file in the spool.
+//! Unwraps an answer layer by layer (OpenPGP, then gzip or ZIP, then the encoding), writing each result to a file in the spool.
 //!
 //! Each file in an archive is called a report. Reports are unpacked one after another, while the reader is reading.
 
 use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::sync::OnceLock;
 
+use encoding_rs::{Encoding, UTF_8};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -13,6 +14,7 @@ use waybill_bundle::{AnswerTerms, Packing};
 use waybill_envelope::{self as envelope, OpenError, Opened};
 use waybill_spool::{Spool, SpoolError, SpoolFile};
 
+use super::decoding::{self, Candidates};
 use super::{AnswerError, keys};
 use crate::destination::Destination;
 
@@ -26,6 +28,9 @@ pub struct AnswerReport {
     pub name: Option<String>,
     pub content: SpoolFile,
     pub(super) was_encrypted: bool,
+    /// The encoding from which the content was converted, if it was. An error says why no reader can get the content,
+    /// which can still be searched.
+    pub(super) encoding: Result<Option<&'static Encoding>, String>,
 }
 
 /// An answer that is being opened. It is whole only once [`Self::next_report`] has returned `None`.
@@ -139,13 +144,35 @@ impl Layers {
     }
 
     fn hand_over(&self, opened: &Opened, name: Option<String>, mut content: SpoolFile) -> Result<(), AnswerError> {
-        if envelope::is_utf16(&start(&content)?) {
-            content =
-                self.write(self.terms.most_bytes(), |output| envelope::utf16_to_utf8(self.input(&content), output))?.0;
-        }
+        let encoding = self.decode(&mut content)?;
         self.reports
-            .blocking_send(AnswerReport { name, content, was_encrypted: opened.was_encrypted })
+            .blocking_send(AnswerReport { name, content, was_encrypted: opened.was_encrypted, encoding })
             .map_err(|_| AnswerError::Host("the opening was stopped".to_owned()))
+    }
+
+    /// Replaces the content with its text in UTF-8, and returns the value for [`AnswerReport::encoding`].
+    fn decode(&self, content: &mut SpoolFile) -> Result<Result<Option<&'static Encoding>, String>, AnswerError> {
+        let begins = start(content)?;
+        let Candidates { encodings, mark_bytes } = Candidates::of(&self.terms, &begins);
+        let mut result = Ok(None);
+        for encoding in encodings {
+            let convert = |output: &mut dyn Write| {
+                let mut input = self.input(content);
+                input.get_mut().offset = mark_bytes as u64;
+                decoding::convert(encoding, input, output).map_err(|error| AnswerError::Host(error.to_string()))
+            };
+            let (text, invalid_at) = if encoding == UTF_8 && mark_bytes == 0 {
+                (content.clone(), convert(&mut io::sink())?)
+            } else {
+                self.write(content.bytes() * decoding::MOST_GROWTH, convert)?
+            };
+            let Some(offset) = invalid_at else {
+                *content = text;
+                return Ok(Ok(Some(encoding)));
+            };
+            result = Err(decoding::why_unreadable(&begins, encoding, offset + mark_bytes as u64));
+        }
+        Ok(result)
     }
 
     fn input<'a>(&'a self, file: &'a SpoolFile) -> BufReader<Input<'a>> {
@@ -153,10 +180,10 @@ impl Layers {
     }
 
     /// Writes what lies under one layer into the spool.
-    fn write<T>(
+    fn write<T, E: Into<AnswerError>>(
         &self,
         most_bytes: u64,
-        converter: impl FnOnce(&mut dyn Write) -> Result<T, OpenError>,
+        converter: impl FnOnce(&mut dyn Write) -> Result<T, E>,
     ) -> Result<(SpoolFile, T), AnswerError> {
         let mut converted = None;
         let written = self.in_spool.derive(most_bytes, |output| {
@@ -166,7 +193,7 @@ impl Layers {
         match (written, converted) {
             (Err(SpoolError::TooLarge { .. }), _) => Err(self.too_large()),
             (Err(error), _) => Err(host(&error)),
-            (Ok(file), Some(result)) => Ok((file, result?)),
+            (Ok(file), Some(result)) => Ok((file, result.map_err(Into::into)?)),
             (Ok(_), None) => Err(AnswerError::Host("the answer was not opened".to_owned())),
         }
     }

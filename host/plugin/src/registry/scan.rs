@@ -123,7 +123,7 @@ impl Scanner {
         }
         let bytes = files::read(file, files::limit(file))?;
         let digest = Sha256(sha2::Sha256::digest(&bytes).into());
-        let text = || waybill_rules::text::decode(bytes).unwrap_or_default();
+        let text = || waybill_rules::text::decode(&bytes).unwrap_or_default();
         let names = match file.file_name().and_then(|name| name.to_str()) {
             Some(waybill_bundle::MANIFEST_FILE) => {
                 let text = text();

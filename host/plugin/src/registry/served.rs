@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use uuid::Uuid;
+use waybill_bundle::signatures::Trust;
 
 use crate::bundle::Bundle;
 use crate::destination::Destination;
@@ -19,6 +20,7 @@ pub struct ServedDestination {
 #[derive(Debug, Clone, Default)]
 pub struct Registry {
     current: Arc<RwLock<Arc<Current>>>,
+    trust: Arc<RwLock<Trust>>,
 }
 
 #[derive(Debug, Default)]
@@ -45,6 +47,17 @@ impl Registry {
         let next = Arc::new(Current { destinations: destinations.collect(), bundles });
         // Swapping one pointer cannot leave a poisoned lock with broken data.
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = next;
+    }
+
+    /// Sets the signers by which [`Self::objection_to_file`] judges.
+    pub fn set_trust(&self, trust: Trust) {
+        *self.trust.write().unwrap_or_else(PoisonError::into_inner) = trust;
+    }
+
+    /// Says why a person must approve a file that an earlier copy of this bundle has built, if its signatures no longer
+    /// count. `built_by` is what the file's job has recorded.
+    pub fn objection_to_file(&self, bundle: &Bundle, built_by: &str) -> Option<String> {
+        self.trust.read().unwrap_or_else(PoisonError::into_inner).objection(built_by, bundle.signed()?)
     }
 
     /// The bundles, in the order of their directories.

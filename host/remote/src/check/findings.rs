@@ -431,7 +431,10 @@ fn assurances(contract: &Contract) -> Vec<Finding> {
     if let Some(keeps) = contract.keeps {
         found.push(not_shown(
             "keeps_seconds",
-            format!("the contract says that files stay for {}, which Waybill cannot test", in_words(keeps)),
+            format!(
+                "the contract says that files stay for {}, which Waybill cannot test",
+                waybill_rules::text::period(keeps)
+            ),
         ));
     }
     if contract.collects {
@@ -450,7 +453,7 @@ fn assurances(contract: &Contract) -> Vec<Finding> {
             "settle_seconds",
             format!(
                 "the contract says that the server shows a change within {}, which Waybill cannot test",
-                in_words(settle)
+                waybill_rules::text::period(settle)
             ),
         ));
     }
@@ -458,14 +461,6 @@ fn assurances(contract: &Contract) -> Vec<Finding> {
 }
 
 /// A period in the largest unit that divides it, such as `7 days`.
-fn in_words(period: std::time::Duration) -> String {
-    let seconds = period.as_secs();
-    let units = [(86_400, "day"), (3_600, "hour"), (60, "minute")];
-    let fitting = units.into_iter().find(|(length, _)| seconds >= *length && seconds.is_multiple_of(*length));
-    let (length, unit) = fitting.unwrap_or((1, "second"));
-    format!("{} {unit}{}", seconds / length, if seconds == length { "" } else { "s" })
-}
-
 /// The contradiction between a server that removes what is read and a bundle that reads files of up to
 /// `read_back_bytes` back.
 pub fn contradicts_read_back(seen: &ServerVisibility, read_back_bytes: u64) -> Option<Finding> {

@@ -20,8 +20,8 @@ impl<'a> FieldReader<'a> {
 
     /// Errors continue a sentence about the reply.
     pub fn node(&self, path: &str) -> Result<Option<&Value>, String> {
-        let body = self.reply.body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&self.reply.body);
-        let document = self.document.get_or_init(|| serde_json::from_slice(body).ok()).as_ref();
+        let parse = || serde_json::from_str(&waybill_rules::text::decode(&self.reply.body).ok()?).ok();
+        let document = self.document.get_or_init(parse).as_ref();
         Ok(node_at(document.ok_or("is not a whole JSON document")?, path).filter(|node| !node.is_null()))
     }
 

@@ -52,8 +52,7 @@ impl Reply<'_> {
                 .find(|(name, _)| name.eq_ignore_ascii_case(header))
                 .map(|(_, value)| value.clone());
         }
-        let body = self.body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(self.body);
-        text_of(node_at(&serde_json::from_slice(body).ok()?, place)?)
+        text_of(node_at(&serde_json::from_str(&crate::text::decode(self.body).ok()?).ok()?, place)?)
     }
 
     fn number_at(&self, place: &str) -> Option<u64> {

@@ -42,6 +42,8 @@ pub struct Conditions {
     #[serde(default)]
     pub keeping: KeepingRules,
     pub kept: Option<KeptFile>,
+    /// The bundle that has built the kept file, with its signers.
+    pub built_by: Option<String>,
     /// Present if a job of the delivery was canceled.
     pub unapproved_file: Option<UnapprovedFile>,
     /// The reference by which the partner's answers name the file, such as a message id.

@@ -24,7 +24,7 @@ pub(in crate::cli) struct Preview {
     /// How many rows to show of a file that needs an approval, up to 5000.
     #[arg(long, default_value_t = 20)]
     rows: u16,
-    /// Read the file in this encoding, such as windows-1250 [default: it is detected].
+    /// Read the file in this encoding, such as windows-1250 [default: the bundle's, or UTF-8].
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
     #[command(flatten)]

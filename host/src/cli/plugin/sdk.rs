@@ -30,7 +30,8 @@ const SOURCES: &[(&str, &str)] = sources! {
 const MANIFEST: &str = include_str!("template/rust/guest.toml");
 const LOCK: &str = include_str!("../../../../Cargo.lock");
 /// The crates that the library depends on.
-const CRATES: [&str; 4] = ["wit-bindgen", "unicode-normalization", "encoding_rs", "flate2"];
+const CRATES: [&str; 7] =
+    ["wit-bindgen", "jiff-core", "quick-xml", "serde_json", "unicode-normalization", "encoding_rs", "flate2"];
 
 /// Writes the library into the bundle, if the crate in `sources` or the bundle's workspace looks for it there. A copy that is
 /// up to date is not touched, because cargo would compile it again.

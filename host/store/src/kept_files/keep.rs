@@ -61,6 +61,18 @@ pub async fn keep(pool: &Pool, keeping: &Keeping) -> Result<KeptOutcome, StoreEr
     outcome("keep_files", run!(pool, "keep_files", query.fetch_one)?)
 }
 
+/// Makes the kept file of a queued job wait for a new approval, for this reason. Returns false if the file must not be
+/// kept back, because a part of its set has been sent.
+pub async fn require_new_approval(pool: &Pool, JobId(job): JobId, why: &str) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::require_new_approval
+           SELECT require_new_approval($1, $2) AS "waits!""#,
+        job,
+        why
+    );
+    run!(pool, "require_new_approval", query.fetch_one)
+}
+
 /// An earlier delivery whose builder was given the same content.
 #[derive(Debug)]
 pub struct EarlierContent {

@@ -11,6 +11,7 @@ mod resend;
 pub use approve::{Approval, approve};
 pub use keep::{
     EarlierContent, FileOfLastSet, Keeping, KeptOutcome, StoredFile, files_of_last_set, keep, note_content,
+    require_new_approval,
 };
 pub use refuse::{RefusedJob, compare_with_refused, refuse, refused_before};
 pub use remove::{Removal, remove};

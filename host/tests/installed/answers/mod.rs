@@ -6,6 +6,7 @@ mod backlog;
 pub(super) mod converted;
 mod doubts;
 mod downloads;
+mod encodings;
 mod fetching;
 mod figures;
 mod judged;

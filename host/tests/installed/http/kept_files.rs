@@ -118,8 +118,12 @@ async fn uploads_are_found_by_name_previewed_in_any_form_and_downloaded_whole_fr
     assert_eq!(api_host.ok("echo damaged* .waybill-*").stdout, "damaged* .waybill-*\n");
 
     for (key, content, shown) in [
-        ("gzip", r"printf 'J\xfcrg\x1b\n%080d' 0 | /usr/bin/gzip", &["Jürg␛", "gzip", "windows-1252"][..]),
-        ("wide", r"printf 'J\0\xfc\0r\0g\0\n\0'", &["Jürg", "UTF-16LE"]),
+        (
+            "gzip",
+            r"printf 'J\xfcrg\x1b\n%080d' 0 | /usr/bin/gzip",
+            &["J\u{fffd}rg␛", "gzip", "Choose another encoding"][..],
+        ),
+        ("wide", r"printf '\xff\xfeJ\0\xfc\0r\0g\0\n\0'", &["Jürg", "UTF-16LE"]),
     ] {
         api_host.ok(&format!("{content} >{key}"));
         send(key, key);

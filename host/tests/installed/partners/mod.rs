@@ -20,6 +20,7 @@ mod outages;
 mod partner_add;
 mod resuming;
 mod retirement;
+mod revoked_signers;
 mod server_table;
 mod signed_bundles;
 mod signed_copies;

@@ -257,6 +257,7 @@ impl Registrar {
         let read = tokio::task::spawn_blocking(move || own.read_signers()).await;
         let read = read.map_err(|error| RegistrarError::Interrupted { why: error.to_string() })?;
         if state.signing.follow_signers(policy, read) {
+            self.registry.set_trust(state.signing.trust());
             self.update_registry(state);
         }
         let has_learned = state.signing.exchange(&self.pool).await;

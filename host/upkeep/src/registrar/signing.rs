@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use waybill_bundle::signatures::{AllowedSigners, SignaturePolicy, SignedCopy};
+use waybill_bundle::signatures::{AllowedSigners, SignaturePolicy, SignedCopy, Trust};
 use waybill_bundle::{MANIFEST_FILE, Manifest, read_text};
 use waybill_plugin::Bundle;
 use waybill_rules::job::status::Role;
@@ -59,6 +59,10 @@ impl Signing {
         }
         self.settled = Some(read);
         true
+    }
+
+    pub fn trust(&self) -> Trust {
+        Trust { allowed: self.allowed.clone(), required: self.required }
     }
 
     /// False while the allowed signers cannot be read at all, so that no bundle could be loaded.

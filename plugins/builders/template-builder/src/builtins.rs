@@ -7,10 +7,10 @@ use std::sync::LazyLock;
 
 use minijinja::value::{Rest, ValueKind, ValueOrKwargs};
 use minijinja::{Environment, Error, State, Value, tests};
+use waybill_guest::table::Decimal;
 
 use crate::compare::{contains, holds};
 use crate::error::wrong;
-use crate::exact::Exact;
 use crate::number::{Number, as_text, exact, is_number, refuse_zero, required};
 use crate::sorting;
 
@@ -97,9 +97,9 @@ fn leaves(
     if Number::of(value).is_none() && exact(value).is_none() {
         return otherwise();
     }
-    let left = required(value)?.remainder(required(divisor)?);
+    let left = required(value)?.checked_rem(required(divisor)?);
     let left = left.ok_or_else(|| wrong("the divisor is zero, or the numbers need more than 38 digits"))?;
-    Ok(left.compare(Exact::new(remainder, 0)).is_eq())
+    Ok(left.compare(Decimal::new(remainder, 0)).is_eq())
 }
 
 fn texts(values: impl IntoIterator<Item = Value>) -> Vec<Value> {
@@ -132,9 +132,10 @@ pub fn format(state: &mut State<'_, '_>, name: &str, arguments: &[Value]) -> Res
 
 fn absolute(state: &mut State<'_, '_>, name: &str, arguments: &[Value]) -> Result<Value, Error> {
     match arguments {
-        [value] if value.kind() != ValueKind::Number => {
-            required(value)?.absolute().map(Number::computed).ok_or_else(|| wrong("the result has more than 38 digits"))
-        }
+        [value] if value.kind() != ValueKind::Number => required(value)?
+            .checked_abs()
+            .map(Number::computed)
+            .ok_or_else(|| wrong("the result has more than 38 digits")),
         _ => state.apply_filter(name, arguments),
     }
 }
@@ -143,7 +144,7 @@ fn absolute(state: &mut State<'_, '_>, name: &str, arguments: &[Value]) -> Resul
 fn on_truth(state: &mut State<'_, '_>, name: &str, arguments: &[Value]) -> Result<Value, Error> {
     match arguments {
         [value] if name == "bool" => refuse_zero(value)?,
-        [value, default, lax] if lax.is_true() && !exact(default).is_some_and(Exact::is_zero) => refuse_zero(value)?,
+        [value, default, lax] if lax.is_true() && !exact(default).is_some_and(Decimal::is_zero) => refuse_zero(value)?,
         _ => {}
     }
     state.apply_filter(name, arguments)

@@ -2,9 +2,9 @@
 
 use minijinja::value::{Kwargs, Rest, ValueOrKwargs};
 use minijinja::{Environment, Error, Value};
+use waybill_guest::table::Decimal;
 
 use crate::error::wrong;
-use crate::exact::Exact;
 use crate::number::{Number, as_text, operand};
 
 pub fn add(environment: &mut Environment<'_>) {
@@ -17,7 +17,7 @@ pub fn add(environment: &mut Environment<'_>) {
     environment.add_filter("int", |value: &Value| units(value, 0));
     environment.add_filter("units", units);
     environment.add_filter("from_units", |value: &Value, scale: u8| {
-        Ok::<_, Error>(Number::computed(Exact::new(units(value, 0)?, scale)))
+        Ok::<_, Error>(Number::computed(Decimal::new(units(value, 0)?, scale)))
     });
     environment.add_filter("decimal", decimal);
     environment.add_filter("sum", sum);
@@ -34,19 +34,19 @@ pub fn units(value: &Value, scale: u8) -> Result<i128, Error> {
 
 fn decimal(value: &Value, scale: Option<u8>) -> Result<Value, Error> {
     Ok(Number::computed(match scale {
-        Some(scale) => Exact::new(units(value, scale)?, scale),
+        Some(scale) => Decimal::new(units(value, scale)?, scale),
         None => operand(value)?,
     }))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "the engine's signature")]
 fn sum(items: &Value, column: Option<&str>, named: Kwargs) -> Result<Value, Error> {
-    let (column, mut total) = (column.or(named.get("attribute")?), Exact::default());
+    let (column, mut total) = (column.or(named.get("attribute")?), Decimal::default());
     named.assert_all_used()?;
     for item in each(items)? {
         let term = column.map_or(Ok(item.clone()), |column| item.get_attr(column))?;
         if !term.is_none() {
-            total = total.plus(operand(&term)?).ok_or_else(|| wrong("the sum has more than 38 digits"))?;
+            total = total.checked_add(operand(&term)?).ok_or_else(|| wrong("the sum has more than 38 digits"))?;
         }
     }
     Ok(Number::computed(total))

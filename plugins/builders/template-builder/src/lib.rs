@@ -15,7 +15,7 @@
 //! Rows stream: each loop, count and sum runs its query again, in the build's one snapshot.
 //!
 //! Every operator, test and filter gives the exact result for a number with decimals, or fails the build. `number` is that
-//! value and `exact` its arithmetic; `program`, `operators`, `compare`, `builtins` and `sorting` teach it to Jinja.
+//! value; `program`, `operators`, `compare`, `builtins` and `sorting` teach it to Jinja.
 
 mod builtins;
 mod checks;
@@ -24,7 +24,6 @@ mod dates;
 mod edi;
 mod error;
 mod escape;
-mod exact;
 mod fields;
 mod filters;
 mod labels;

@@ -8,15 +8,15 @@ use std::sync::Arc;
 
 use minijinja::value::{DynObject, Object, ObjectRepr, ValueKind};
 use minijinja::{Error, Value};
+use waybill_guest::table::Decimal;
 
 use crate::error::wrong;
-use crate::exact::Exact;
 
 pub struct Number {
     /// A string. That of a computed number is marked safe, so that it gets no quotes in JSON.
     text: Value,
     /// None for infinity, NaN, and more than 38 digits.
-    value: Option<Exact>,
+    value: Option<Decimal>,
     /// It is a field like `12.50` in a file's column without a type, so it may be meant as text.
     pub may_be_text: bool,
 }
@@ -24,18 +24,18 @@ pub struct Number {
 impl Number {
     /// The value of a numeric column. `written` is `digits` after the setting `replace`.
     pub fn of_column(digits: &str, written: &str) -> Value {
-        Value::from_object(Self { text: written.into(), value: Exact::parse(digits), may_be_text: false })
+        Value::from_object(Self { text: written.into(), value: Decimal::parse(digits), may_be_text: false })
     }
 
     /// The value of a column whose type is not known.
     pub fn or_text(field: &str, written: &str) -> Value {
-        match field.contains('.').then(|| Exact::parse(field)).flatten().filter(|value| value.has_decimals()) {
+        match field.contains('.').then(|| Decimal::parse(field)).flatten().filter(|value| value.has_decimals()) {
             None => written.into(),
             value => Value::from_object(Self { text: written.into(), value, may_be_text: true }),
         }
     }
 
-    pub fn computed(value: Exact) -> Value {
+    pub fn computed(value: Decimal) -> Value {
         let text = Value::from_safe_string(value.to_string());
         Value::from_object(Self { text, value: Some(value), may_be_text: false })
     }
@@ -85,16 +85,16 @@ pub fn is_number(value: &Value) -> bool {
 }
 
 /// What a number, or a text that reads as one, is worth.
-pub fn exact(value: &Value) -> Option<Exact> {
+pub fn exact(value: &Value) -> Option<Decimal> {
     match value.kind() {
-        ValueKind::Number if value.is_integer() => Some(Exact::new(value.clone().try_into().ok()?, 0)),
-        ValueKind::Number => Exact::of_float(value.clone().try_into().ok()?),
-        ValueKind::String => Exact::parse(value.as_str()?),
+        ValueKind::Number if value.is_integer() => Some(Decimal::new(value.clone().try_into().ok()?, 0)),
+        ValueKind::Number => Decimal::of_float(value.clone().try_into().ok()?),
+        ValueKind::String => Decimal::parse(value.as_str()?),
         _ => Number::of(value)?.value,
     }
 }
 
-pub fn required(value: &Value) -> Result<Exact, Error> {
+pub fn required(value: &Value) -> Result<Decimal, Error> {
     exact(value).ok_or_else(|| match value.kind() {
         ValueKind::Undefined => wrong("there is no such value: check the name of the column or variable"),
         ValueKind::Number if is_float(value) => not_exact(),
@@ -106,7 +106,7 @@ pub fn required(value: &Value) -> Result<Exact, Error> {
 
 /// As [`required`], for a number whose digits go into a result. A rounded float can have 15 digits by chance, so only a
 /// short one, such as the `1.19` of a template, is trusted here.
-pub fn operand(value: &Value) -> Result<Exact, Error> {
+pub fn operand(value: &Value) -> Result<Decimal, Error> {
     const MOST_DIGITS_OF_A_FLOAT: u32 = 8;
     let number = required(value)?;
     if is_float(value) && number.digits() > MOST_DIGITS_OF_A_FLOAT { Err(not_exact()) } else { Ok(number) }
@@ -129,7 +129,7 @@ pub fn number_or_text() -> Error {
 
 /// True for a zero that would count as true, only because it is an object.
 pub fn is_zero(value: &Value) -> bool {
-    Number::of(value).and_then(|number| number.value).is_some_and(Exact::is_zero)
+    Number::of(value).and_then(|number| number.value).is_some_and(Decimal::is_zero)
 }
 
 /// Fails for a zero. Templates ask `if row.amount` both for "it is there" and for "it is not zero", so either answer would

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use minijinja::value::{Rest, ValueKind};
 use minijinja::{Environment, Error, State, Value};
+use waybill_guest::table::Decimal;
 
 use crate::compare::{contains, find, holds};
 use crate::error::wrong;
-use crate::exact::Exact;
 use crate::number::{
     Number, as_text, exact, is_number, is_zero, number_or_text, operand, refuse_zero, required, zero_as_condition,
 };
@@ -56,7 +56,7 @@ fn operate(arguments: Rest<Value>) -> Result<Vec<Value>, Error> {
         }
         ("in", [item, container]) => contains(container, item)?.map(Value::from),
         ("[]", [container, key]) if Number::of(key).is_some() => item(container, key)?,
-        ("-", [value]) if Number::of(value).is_some() => Some(computed(required(value)?.negated(), TOO_LONG)?),
+        ("-", [value]) if Number::of(value).is_some() => Some(computed(required(value)?.checked_neg(), TOO_LONG)?),
         (operator, [left, right]) => arithmetic(left, operator, right)?,
         _ => None,
     };
@@ -85,15 +85,17 @@ const NO_QUOTIENT: &str = "the divisor is zero, or the quotient has more than 38
 
 /// None if no exact number takes part, or if texts are joined.
 fn arithmetic(left: &Value, operator: &str, right: &Value) -> Result<Option<Value>, Error> {
-    let (operation, why): (fn(Exact, Exact) -> Option<Exact>, _) = match operator {
+    let (operation, why): (fn(Decimal, Decimal) -> Option<Decimal>, _) = match operator {
         _ if Number::of(left).or(Number::of(right)).is_none() => return Ok(None),
-        "+" => (Exact::plus, TOO_LONG),
-        "-" => (Exact::minus, TOO_LONG),
-        "*" => (Exact::times, TOO_LONG),
-        "/" => (Exact::divided, NO_QUOTIENT),
-        "//" => (Exact::floor_divided, NO_QUOTIENT),
-        "%" => (Exact::remainder, NO_QUOTIENT),
-        "**" => (Exact::power, "the exponent must be whole and not negative, and the result may have 38 digits"),
+        "+" => (Decimal::checked_add, TOO_LONG),
+        "-" => (Decimal::checked_sub, TOO_LONG),
+        "*" => (Decimal::checked_mul, TOO_LONG),
+        "/" => (Decimal::checked_div, NO_QUOTIENT),
+        "//" => (Decimal::checked_div_floor, NO_QUOTIENT),
+        "%" => (Decimal::checked_rem, NO_QUOTIENT),
+        "**" => {
+            (Decimal::checked_pow, "the exponent must be whole and not negative, and the result may have 38 digits")
+        }
         _ => return Ok(None),
     };
     if operator == "+" {
@@ -111,6 +113,6 @@ fn arithmetic(left: &Value, operator: &str, right: &Value) -> Result<Option<Valu
     computed(operation(operand(left)?, operand(right)?), why).map(Some)
 }
 
-fn computed(result: Option<Exact>, why: &str) -> Result<Value, Error> {
+fn computed(result: Option<Decimal>, why: &str) -> Result<Value, Error> {
     result.map(Number::computed).ok_or_else(|| wrong(why))
 }

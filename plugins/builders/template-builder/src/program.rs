@@ -12,10 +12,10 @@ use std::sync::Arc;
 use minijinja::machinery::{self, CompiledTemplate, Instruction, Instructions, TemplateConfig};
 use minijinja::syntax::SyntaxConfig;
 use minijinja::{AutoEscape, Environment, Error, Value};
+use waybill_guest::table::Decimal;
 
 use crate::builtins;
 use crate::error::wrong;
-use crate::exact::Exact;
 use crate::number::exact;
 use crate::operators::{AFTER_AND, BEFORE_AND, CONDITION, KEEP_RIGHT, OPERATE};
 
@@ -176,5 +176,5 @@ const fn filter(name: &str, arguments: u16) -> Instruction<'_> {
 }
 
 fn loads_zero(instruction: Option<&Instruction<'_>>) -> bool {
-    matches!(instruction, Some(Instruction::LoadConst(value)) if exact(value).is_some_and(Exact::is_zero))
+    matches!(instruction, Some(Instruction::LoadConst(value)) if exact(value).is_some_and(Decimal::is_zero))
 }

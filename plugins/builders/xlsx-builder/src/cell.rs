@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use jiff_core::civil::Date;
+
 use crate::styles::Style;
 
 /// A spreadsheet keeps this many digits of a number, and turns the rest into zeros.
@@ -91,10 +93,7 @@ fn timestamp(text: &str) -> Option<Content> {
 
 /// Reads `2026-03-02`.
 fn day(text: &str) -> Option<f64> {
-    let mut parts = text.split('-').map(|part| part.parse::<i32>().ok());
-    let (year, month, day) = (parts.next()??, parts.next()??, parts.next()??);
-    // In a year that begins with March, the leap day is the last day.
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let since_year_0 = 365 * year + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day;
-    Some(f64::from(since_year_0 - 693_900)).filter(|days| DAYS.contains(days))
+    let mut parts = text.split('-');
+    let date = Date::new(parts.next()?.parse().ok()?, parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+    Some(f64::from(date.ok()?.since(Date::new(1899, 12, 30).ok()?))).filter(|days| DAYS.contains(days))
 }

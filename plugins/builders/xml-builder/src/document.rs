@@ -3,7 +3,9 @@
 use std::borrow::Cow;
 
 use quick_xml::Writer;
+use quick_xml::events::attributes::Attribute;
 use quick_xml::events::{BytesDecl, BytesEnd, BytesStart, BytesText, Event};
+use quick_xml::name::QName;
 use waybill_guest::table::{Encoder, Format, Picked, Unencodable, Words};
 use waybill_guest::{Failure, Row, Value};
 
@@ -95,7 +97,7 @@ impl Format for Document {
         self.line_end();
         let mut root = BytesStart::new(self.root.as_str());
         if let Some(namespace) = &self.namespace {
-            root.push_attribute(("xmlns".as_bytes(), namespace.as_bytes()));
+            root.push_attribute(Attribute { key: QName("xmlns"), value: namespace.into() });
         }
         if self.null == Missing::Nil {
             root.push_attribute(("xmlns:xsi", INSTANCE));
@@ -116,7 +118,7 @@ impl Format for Document {
         if self.attributes {
             for (name, content) in named {
                 match content {
-                    Some(content) => element.push_attribute((name.as_bytes(), content.as_bytes())),
+                    Some(content) => element.push_attribute(Attribute { key: QName(name), value: content.into() }),
                     None if self.null == Missing::Empty => element.push_attribute((name, "")),
                     None => {}
                 }
@@ -229,12 +231,12 @@ mod tests {
         let (mut inside, mut read) = (false, String::new());
         loop {
             match reader.read_event().unwrap() {
-                Event::Start(start) => inside = start.name().as_ref() == b"name",
+                Event::Start(start) => inside = start.name().as_ref() == "name",
                 Event::End(_) => inside = false,
-                Event::Text(part) if inside => read.push_str(&part.decode().unwrap()),
+                Event::Text(part) if inside => read.push_str(&part),
                 Event::GeneralRef(reference) => match reference.resolve_char_ref().unwrap() {
                     Some(character) => read.push(character),
-                    None => read.push_str(quick_xml::escape::resolve_xml_entity(&reference.decode().unwrap()).unwrap()),
+                    None => read.push_str(quick_xml::escape::resolve_xml_entity(&reference).unwrap()),
                 },
                 Event::Eof => break,
                 _ => {}

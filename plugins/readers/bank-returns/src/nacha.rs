@@ -33,6 +33,8 @@ const FILE_CONTROL_BYTES: usize = 55;
 pub struct Nacha<'a> {
     payments: Payments,
     company: Option<&'a str>,
+    /// The host has converted the file from an encoding with one byte for each character.
+    counts_characters: bool,
 }
 
 impl<'a> Nacha<'a> {
@@ -41,15 +43,15 @@ impl<'a> Nacha<'a> {
     }
 
     pub fn new(settings: &'a Settings) -> Result<Self, Failure> {
-        Ok(Self { payments: Payments::read(settings)?, company: settings.setting("company_id") })
+        let counts_characters = settings.setting("positions") == Some("characters");
+        Ok(Self { payments: Payments::read(settings)?, company: settings.setting("company_id"), counts_characters })
     }
 
     pub fn read(&self, answer: &mut Answer, findings: &mut Findings) -> Result<FileKind, Failure> {
-        answer.skip_byte_order_mark()?;
         let has_lines = answer.fill_buf()?.iter().take(RECORD_BYTES * 3 / 2).any(|byte| LINE_ENDS.contains(byte));
         let (mut company, mut has_header, mut is_complete) = (None, false, false);
         let (mut entry, mut is_reported) = (None, false);
-        while let Some(record) = next_record(answer, has_lines)? {
+        while let Some(record) = self.next_record(answer, has_lines)? {
             let at = record.span().at;
             if record.is_blank() || record.bytes().iter().all(|byte| *byte == b'9') {
                 continue;
@@ -69,7 +71,7 @@ impl<'a> Nacha<'a> {
                 }
                 ([b'7', b'0' | b'1', ..], Some(_)) => {}
                 ([kind @ (b'1' | b'5' | b'8' | b'9'), ..], _) => {
-                    company = (*kind == b'5').then(|| record.slice(BATCH_COMPANY));
+                    company = (*kind == b'5').then(|| self.field(&record, BATCH_COMPANY));
                     if rejection(&record).is_some() {
                         findings.report_unclear(at, [&record])?;
                     }
@@ -94,7 +96,7 @@ impl<'a> Nacha<'a> {
         let (credits, debits) = (b'1'..=b'4', b'5'..=b'9');
         let (ours, others) = if self.payments == Payments::Debits { (debits, credits) } else { (credits, debits) };
         // The codes R61 to R77 dishonor or contest an earlier return.
-        let is_plain = |addenda: &Word| !("R61"..="R77").contains(&&*addenda.slice(ADDENDA_CODE).text());
+        let is_plain = |addenda: &Word| !("R61"..="R77").contains(&&*self.field(addenda, ADDENDA_CODE).text());
         if is_same(self.company, company) == Some(false) || others.contains(&digit) {
             EntryKind::Other
         } else if ours.contains(&digit) && addenda.is_some_and(is_plain) {
@@ -115,11 +117,13 @@ impl<'a> Nacha<'a> {
     ) -> Result<(), Failure> {
         let kind = self.kind_of(entry, addenda, company);
         let (code, trace) = match (addenda, rejection(entry)) {
-            (Some(addenda), _) => (addenda.slice(ADDENDA_CODE), Some(addenda.slice(ADDENDA_ORIGINAL_TRACE))),
+            (Some(addenda), _) => {
+                (self.field(addenda, ADDENDA_CODE), Some(self.field(addenda, ADDENDA_ORIGINAL_TRACE)))
+            }
             (None, Some(code)) => (code, None),
-            (None, None) => (entry.slice(ENTRY_CODE), Some(entry.slice(ENTRY_TRACE))),
+            (None, None) => (self.field(entry, ENTRY_CODE), Some(self.field(entry, ENTRY_TRACE))),
         };
-        let field = |range| Some(entry.slice(range).trim()).filter(|word| !word.is_blank());
+        let field = |range| Some(self.field(entry, range).trim()).filter(|word| !word.is_blank());
         let (trace, id) = (trace.filter(|trace| !trace.is_blank()), field(ENTRY_ID));
         let label: Vec<_> = trace.iter().chain(&id).collect();
         if label.is_empty() || code.is_blank() {
@@ -130,7 +134,7 @@ impl<'a> Nacha<'a> {
                 Ok(())
             };
         }
-        let text = addenda.map(|addenda| addenda.slice(ADDENDA_TEXT));
+        let text = addenda.map(|addenda| self.field(addenda, ADDENDA_TEXT));
         let finding = text.iter().fold(Finding::row(label, &code), Finding::because);
         let is_notice = addenda.is_some_and(|addenda| addenda.bytes().starts_with(b"798"));
         let verdict = Some(if is_notice { Verdict::Accepted } else { Verdict::Refused });
@@ -144,6 +148,44 @@ impl<'a> Nacha<'a> {
         };
         findings.report_for_review(Statement { finding, row: None, verdict, is_notice }, Review::Entry(entry))
     }
+
+    /// A field never begins or ends within a character.
+    fn field(&self, record: &Word, range: Range<usize>) -> Word {
+        let Ok(text) = str::from_utf8(record.bytes()) else { return record.slice(range) };
+        let offset = |position| {
+            if self.counts_characters {
+                text.char_indices().nth(position).map_or(text.len(), |(offset, _)| offset)
+            } else {
+                text.floor_char_boundary(position)
+            }
+        };
+        record.slice(offset(range.start)..offset(range.end))
+    }
+
+    /// The next line, or the next 94 positions of a file without line breaks.
+    fn next_record(&self, answer: &mut Answer, has_lines: bool) -> Result<Option<Word>, Failure> {
+        let (at, mut bytes) = (answer.position(), Vec::new());
+        let mut room = if has_lines { 4 * RECORD_BYTES } else { RECORD_BYTES };
+        loop {
+            let chunk = answer.fill_buf()?;
+            let fits = |byte: &&u8| {
+                let continues_character = self.counts_characters && **byte & 0xC0 == 0x80;
+                continues_character || room.checked_sub(1).inspect(|rest| room = *rest).is_some()
+            };
+            let length = chunk.iter().take_while(|byte| !LINE_ENDS.contains(byte)).take_while(fits).count();
+            let has_break = chunk.get(length).is_some_and(|byte| LINE_ENDS.contains(byte));
+            bytes.extend_from_slice(chunk.split_at(length).0);
+            answer.consume(length + usize::from(has_break));
+            if has_break || length == 0 {
+                break;
+            }
+        }
+        // A line break that is missing would hide the record after it. Banks differ in how they count other characters.
+        if bytes.trim_ascii_end().iter().filter(|byte| byte.is_ascii()).count() > RECORD_BYTES {
+            return Err(format!("the record at byte {at} is longer than 94 characters: ask the bank").into());
+        }
+        Ok((answer.position() > at).then(|| Word::new(at, bytes)))
+    }
 }
 
 /// Some banks reject a record by echoing it with a code such as `REJ06030` near its end.
@@ -151,25 +193,4 @@ fn rejection(record: &Word) -> Option<Word> {
     let end = record.slice(ENTRY_TRACE.start..usize::MAX);
     let start = end.bytes().windows(4).position(|bytes| bytes == b"REJ0")?;
     Some(end.slice(start..start + 8))
-}
-
-/// The next line, or the next 94 bytes of a file without line breaks.
-fn next_record(answer: &mut Answer, has_lines: bool) -> Result<Option<Word>, Failure> {
-    let (at, mut bytes) = (answer.position(), Vec::new());
-    let most = if has_lines { 4 * RECORD_BYTES } else { RECORD_BYTES };
-    loop {
-        let chunk = answer.fill_buf()?;
-        let length = chunk.iter().take(most - bytes.len()).take_while(|byte| !LINE_ENDS.contains(byte)).count();
-        let has_break = chunk.get(length).is_some_and(|byte| LINE_ENDS.contains(byte));
-        bytes.extend_from_slice(chunk.split_at(length).0);
-        answer.consume(length + usize::from(has_break));
-        if has_break || length == 0 {
-            break;
-        }
-    }
-    // A line break that is missing would hide the record after it.
-    if bytes.len() > RECORD_BYTES && String::from_utf8_lossy(bytes.trim_ascii_end()).chars().count() > RECORD_BYTES {
-        return Err(format!("the record at byte {at} is longer than 94 characters: ask the bank").into());
-    }
-    Ok((answer.position() > at).then(|| Word::new(at, bytes)))
 }

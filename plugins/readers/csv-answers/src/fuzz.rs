@@ -11,7 +11,7 @@ fn a_damaged_answer_fails_or_has_words_in_the_file_and_no_new_acceptance() {
             .map(|found| found.iter().flatten().filter(|line| line.contains(" accepted")).count())
     };
     let whole = acceptances(SAMPLE.as_bytes()).unwrap();
-    fuzz(&damaged(SAMPLE, "\"|\"\"|;|,|\r|\n|\u{feff}|\x1a|ü| "), |file| {
+    fuzz(&damaged(SAMPLE, "\"|\"\"|;|,|\r|\n|\x1a|ü| "), |file| {
         match acceptances(&file) {
             Ok(found) => assert!(found <= whole),
             Err(failure) => assert!(!failure.reason().contains("outside the file"), "{}", failure.reason()),

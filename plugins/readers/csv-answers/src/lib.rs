@@ -3,6 +3,7 @@
 //! `options.rs` has the settings, `records` cuts the file into fields that know their place, and `table` makes a finding
 //! of each line. `summary` reads the lines before and after the table.
 
+mod delimiter;
 #[cfg(test)]
 mod fuzz;
 mod options;
@@ -85,7 +86,6 @@ fn each_line(
     take: &mut dyn FnMut(&mut Table, &Record) -> Result<(), Failure>,
 ) -> Result<Vec<Count>, Failure> {
     let (mut summary, mut table, mut is_empty) = (Summary::new(settings, &options.trailers), None, true);
-    answer.skip_byte_order_mark()?;
     for _ in 0..options.skip_lines {
         let Some(line) = answer.next_line()? else { break };
         summary.take_skipped(&line);

@@ -6,6 +6,7 @@ use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
 use waybill_guest::Failure;
 use waybill_guest::answers::{Answer, Word};
 
+use crate::delimiter::delimiter_of;
 use crate::options::Options;
 
 /// A longer record means that a quote was never closed.
@@ -40,7 +41,7 @@ impl<'a> Records<'a> {
     pub fn new(answer: &'a mut Answer, options: &Options) -> Result<Self, Failure> {
         let delimiter = match options.delimiter {
             Some(delimiter) => delimiter,
-            None => guess_delimiter(answer.fill_buf()?),
+            None => delimiter_of(answer.fill_buf()?),
         };
         let mut parser = ReaderBuilder::new().delimiter(delimiter).quoting(options.quotes != Some(false)).build();
         parser.set_line(answer.line_number() + 1);
@@ -156,13 +157,4 @@ impl Record {
         self.fields.push(field);
         Ok(())
     }
-}
-
-/// The most frequent of the usual delimiters, outside of quotes in the first line that is not blank.
-fn guess_delimiter(start: &[u8]) -> u8 {
-    let outside_quotes = start.trim_ascii_start().split(|byte| *byte == b'"').step_by(2).flatten();
-    let line = outside_quotes.take_while(|byte| !b"\r\n".contains(byte));
-    // Of equally frequent ones the last wins. A comma is the likeliest to be part of a text.
-    let counted = b",|;\t".map(|delimiter| (line.clone().filter(|byte| **byte == delimiter).count(), delimiter));
-    counted.into_iter().filter(|(count, _)| *count > 0).max_by_key(|(count, _)| *count).map_or(b',', |(_, one)| one)
 }

@@ -18,10 +18,9 @@ impl Format for FixedWidthFile<'_> {
         let fields = &self.layout.file_fields;
         let mut values = vec![Value::default(); fields.len()];
         each_line(self.answer.reopen(), &self.layout, |line| {
-            let mut own = fields
-                .iter()
-                .zip(&mut values)
-                .filter(|(field, _)| field.within.is_some_and(|within| within.fits(line.text.bytes())));
+            let mut own = fields.iter().zip(&mut values).filter(|(field, _)| {
+                field.within.is_some_and(|within| self.layout.type_in(line.text.bytes(), within).is_some())
+            });
             own.try_for_each(|(field, value)| self.cut(line, field, value))
         })?;
         Ok(values)
@@ -35,14 +34,13 @@ impl Format for FixedWidthFile<'_> {
         each_line(self.answer.reopen(), &self.layout, |line| {
             let (is_listed, mut has_key) = (line.setting == list.setting, false);
             for (field, value) in fields.iter().zip(&mut values) {
-                if field.within.map_or(is_listed, |within| within.fits(line.text.bytes())) {
+                if field.within.map_or(is_listed, |within| self.layout.type_in(line.text.bytes(), within).is_some()) {
                     *value = Value::default();
                     self.cut(line, field, value)?;
                     has_key |= field.is_key;
                 }
             }
-            let record =
-                || Record { name: line.text.slice(line.record_type.spelt()), is_listed, values: values.clone() };
+            let record = || Record { name: line.text.slice(line.type_name.clone()), is_listed, values: values.clone() };
             if ![OTHER_RECORDS, TRAILER].contains(&line.setting) {
                 unused = None;
             } else if has_key && let Some(earlier) = unused.replace(record()) {
@@ -57,7 +55,7 @@ impl Format for FixedWidthFile<'_> {
 }
 
 impl FixedWidthFile<'_> {
-    fn cut(&self, line: &Line<'_>, field: &FieldPlace<'_>, value: &mut Value) -> Result<(), Failure> {
+    fn cut(&self, line: &Line, field: &FieldPlace<'_>, value: &mut Value) -> Result<(), Failure> {
         let (bytes, mut range) = (line.text.bytes(), field.range.clone());
         if !line.is_whole && !field.is_reason && bytes.len() < range.end {
             return Err("the file is cut off in its trailer: ask the partner for all of it".into());

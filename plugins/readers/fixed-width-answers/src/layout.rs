@@ -101,15 +101,30 @@ impl<'a> Layout<'a> {
     pub fn has_trailer(&self) -> bool {
         self.types.iter().any(|(_, setting)| *setting == TRAILER)
     }
+
+    /// Returns where the record has the first run of characters that the type spells out, if it has that type.
+    pub fn type_in(&self, record: &[u8], record_type: RecordType<'_>) -> Option<Range<usize>> {
+        let is_ascii = record.iter().take(record_type.0.len()).all(u8::is_ascii);
+        if is_ascii || self.counts_characters != Some(true) {
+            return record_type.fits(record).then(|| record_type.spelt());
+        }
+        // Each `?` is repeated for the bytes of the character that it stands for.
+        let mut characters = str::from_utf8(record).ok()?.chars();
+        let widen = |ours: char| {
+            let theirs = characters.next()?;
+            Some(ours.to_string().repeat(if ours == '?' { theirs.len_utf8() } else { 1 }))
+        };
+        let widened = record_type.0.chars().map(widen).collect::<Option<String>>()?;
+        Some(RecordType(&widened)).filter(|widened| widened.fits(record)).map(RecordType::spelt)
+    }
 }
 
 impl RecordType<'_> {
-    pub fn fits(self, record: &[u8]) -> bool {
+    fn fits(self, record: &[u8]) -> bool {
         record.len() >= self.0.len() && self.0.bytes().zip(record).all(|(ours, theirs)| ours == b'?' || ours == *theirs)
     }
 
-    /// The first run of characters that it spells out.
-    pub fn spelt(self) -> Range<usize> {
+    fn spelt(self) -> Range<usize> {
         let rest = self.0.trim_start_matches('?');
         let start = self.0.len() - rest.len();
         start..start + rest.find('?').unwrap_or(rest.len())

@@ -1,18 +1,20 @@
 //! Cuts the file into records, each of which must have a known type, and of which the last must be the trailer.
 
 use std::io::BufRead as _;
+use std::ops::Range;
 
 use waybill_guest::Failure;
 use waybill_guest::answers::{Answer, Word};
 
-use crate::layout::{Layout, MOST_RECORD_BYTES, RecordType, TRAILER};
+use crate::layout::{Layout, MOST_RECORD_BYTES, TRAILER};
 
 /// Old programs end a file with the last of these.
 const LINE_ENDS: &[u8] = b"\r\n\x1a";
 
-pub struct Line<'a> {
+pub struct Line {
     pub text: Word,
-    pub record_type: RecordType<'a>,
+    /// Where it has the letters of its type.
+    pub type_name: Range<usize>,
     /// The setting that lists its type.
     pub setting: &'static str,
     /// It has its full length or a line break, so that only blanks can be missing at its end.
@@ -22,9 +24,8 @@ pub struct Line<'a> {
 pub fn each_line(
     mut answer: Answer,
     layout: &Layout<'_>,
-    mut take: impl FnMut(&Line<'_>) -> Result<(), Failure>,
+    mut take: impl FnMut(&Line) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    answer.skip_byte_order_mark()?;
     let has_line_breaks = answer
         .fill_buf()?
         .trim_ascii()
@@ -40,7 +41,8 @@ pub fn each_line(
             continue;
         }
         number += 1;
-        let Some(&(record_type, setting)) = layout.types.iter().find(|(one, _)| one.fits(text.bytes())) else {
+        let found = layout.types.iter().find_map(|&(one, setting)| Some((layout.type_in(text.bytes(), one)?, setting)));
+        let Some((type_name, setting)) = found else {
             return Err(format!("record {number} has a type that no setting lists: see what it says, and if that is nothing about a row, add its type to \"other_records\"").into());
         };
         is_after_trailer = setting == TRAILER;
@@ -55,7 +57,7 @@ pub fn each_line(
         if layout.record_length.is_some_and(|most| text.bytes().len() > most && length() > most) {
             return Err(format!("record {number} is longer than the setting \"record_length\" says").into());
         }
-        take(&Line { text, record_type, setting, is_whole })?;
+        take(&Line { text, type_name, setting, is_whole })?;
     }
     if number == 0 {
         Err("the file is empty: ask the partner what that means".into())

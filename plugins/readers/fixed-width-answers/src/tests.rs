@@ -27,7 +27,7 @@ fn records_are_read_with_any_line_break_or_none() {
     let records: Vec<_> = SAMPLE.lines().map(|line| format!("{line:30}")).chain(["9".repeat(30)]).collect();
     let settings = format!("{SETTINGS}; record_length: 30");
     for line_break in ["", "\n", "\r", "\r\n"] {
-        assert_eq!(read(format!("\u{feff}{}\r\n\x1a", records.join(line_break)), &settings), expected);
+        assert_eq!(read(format!("{}\r\n\x1a", records.join(line_break)), &settings), expected);
     }
     for end in 1..150 {
         fails(&records.concat()[..end], &settings, "cut off");
@@ -61,5 +61,6 @@ fn a_field_may_be_in_an_earlier_record_and_after_any_character() {
     fails(file, settings, "set \"positions\"");
     assert_eq!(read(file, &format!("{settings}; positions: characters")), expected);
     assert_eq!(read(file.replace('o', ""), &format!("{settings}; positions: bytes")), expected);
-    assert_eq!(read(b"2PZo\xeb02\n3E\n", settings), "row 02: E refused");
+    let type_after_name = "refused_records: ???E; trailer: none; row_fields: 5-6; positions: characters";
+    assert_eq!(read("ZoëE02\n", type_after_name), "row 02: E refused");
 }

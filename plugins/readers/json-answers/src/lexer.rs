@@ -1,4 +1,5 @@
-//! Reads JSON's signs and values as the file writes them, because the host cuts words out of the file and resolves their escapes.
+//! Reads JSON's signs and values as the file writes them, each with its offset. Unlike a library's parser, it needs no
+//! memory for a long value, and half of a surrogate pair in a message does not make the whole answer unreadable.
 
 use std::io::BufRead as _;
 

@@ -26,8 +26,7 @@ enum Container {
 impl Parser for JsonParser {
     const IS_XML: bool = false;
 
-    fn new(mut answer: Answer) -> Result<Self, Failure> {
-        answer.skip_byte_order_mark()?;
+    fn new(answer: Answer) -> Result<Self, Failure> {
         let mut lexer = Lexer(answer);
         match lexer.peek()? {
             None => Err("the file is empty: ask the partner what that means".into()),

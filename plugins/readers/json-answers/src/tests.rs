@@ -33,7 +33,7 @@ fn a_setting_can_name_several_lists() {
 #[test]
 fn the_sample_is_read_only_when_it_is_whole() {
     assert_eq!(
-        read(format!("\u{feff}{SAMPLE}"), SETTINGS),
+        read(SAMPLE, SETTINGS),
         "K-1 row INV/1: E17 refused (Unknown item \"B\"; No stock) | K-1 line 4: errors refused | \
          K-1 file: partial partly accepted | K-1 counts 5 | K-1 counts 2 refused"
     );

@@ -15,7 +15,7 @@ const RETURN: &str = "returned [0000120010] row 091000010000001, E-1001: R23 ref
 #[test]
 fn a_whole_file_is_read_with_any_line_break_or_none() {
     for line_break in ["", "\n", "\r", "\r\n"] {
-        assert_eq!(read(format!("\u{feff}{}\r\n\x1a", SAMPLE.replace('\n', line_break)), &[]), RETURN);
+        assert_eq!(read(format!("{}\r\n\x1a", SAMPLE.replace('\n', line_break)), &[]), RETURN);
     }
     let trimmed: Vec<_> = SAMPLE.lines().map(str::trim_end).collect();
     assert_eq!(read(trimmed.join("\n").replace("ADA", "ZOË"), &[]), RETURN);
@@ -24,6 +24,15 @@ fn a_whole_file_is_read_with_any_line_break_or_none() {
     }
     assert!(read(SAMPLE.replace("\n799", "799"), &[]).contains("longer than 94"));
     assert!(read("Try again later\n", &[]).contains("not a NACHA file"));
+}
+
+#[test]
+fn a_converted_file_has_its_fields_where_the_bank_wrote_them() {
+    let echo = SAMPLE.replace(SAMPLE.lines().nth(3).unwrap(), "").replace("\n621", "\n622").replace("\n\n", "\n");
+    for (file, line_break) in [(SAMPLE, ""), (SAMPLE, "\n"), (&echo, "\n")] {
+        let converted = file.replace("ADA", "ÄÖÜ").replace('\n', line_break);
+        assert_eq!(read(converted, &[("positions", "characters")]), read(file, &[]));
+    }
 }
 
 #[test]

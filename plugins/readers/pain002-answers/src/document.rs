@@ -26,26 +26,25 @@ enum Element {
 }
 
 impl Element {
-    fn child(self, name: &[u8], options: Options) -> Self {
+    fn child(self, name: &str, options: Options) -> Self {
         match (self, name) {
-            (Self::Envelope, b"CstmrPmtStsRpt") => Self::Report,
+            (Self::Envelope, "CstmrPmtStsRpt") => Self::Report,
             (Self::Envelope, _) => Self::Envelope,
-            (Self::Report, b"OrgnlGrpInfAndSts") => Self::Level(Level::File),
-            (Self::Report, b"OrgnlPmtInfAndSts") => Self::Level(Level::Block),
-            (Self::Report | Self::Level(Level::Block), b"TxInfAndSts") => Self::Level(Level::Payment),
-            (Self::Level(level @ Level::File), b"OrgnlMsgId")
-            | (Self::Level(level @ Level::Block), b"OrgnlPmtInfId") => Self::Field(level, Field::Id),
-            (Self::Level(Level::Payment), _) if name == options.row_id.as_bytes() => {
-                Self::Field(Level::Payment, Field::Id)
+            (Self::Report, "OrgnlGrpInfAndSts") => Self::Level(Level::File),
+            (Self::Report, "OrgnlPmtInfAndSts") => Self::Level(Level::Block),
+            (Self::Report | Self::Level(Level::Block), "TxInfAndSts") => Self::Level(Level::Payment),
+            (Self::Level(level @ Level::File), "OrgnlMsgId") | (Self::Level(level @ Level::Block), "OrgnlPmtInfId") => {
+                Self::Field(level, Field::Id)
             }
-            (Self::Level(level), b"GrpSts" | b"PmtInfSts" | b"TxSts") => Self::Field(level, Field::Status),
-            (Self::Level(level), b"OrgnlNbOfTxs") => Self::Field(level, Field::Count),
-            (Self::Level(level), b"NbOfTxsPerSts") => Self::StatusCount(level),
-            (Self::StatusCount(level), b"DtldNbOfTxs") => Self::Field(level, Field::CountedPayments),
-            (Self::StatusCount(level), b"DtldSts") => Self::Field(level, Field::CountedStatus),
-            (Self::Level(level), b"StsRsnInf") => Self::ReasonInformation(level),
-            (Self::ReasonInformation(level), b"Rsn") => Self::Reason(level),
-            (Self::ReasonInformation(level), b"AddtlInf") | (Self::Reason(level), b"Cd" | b"Prtry") => {
+            (Self::Level(Level::Payment), _) if name == options.row_id => Self::Field(Level::Payment, Field::Id),
+            (Self::Level(level), "GrpSts" | "PmtInfSts" | "TxSts") => Self::Field(level, Field::Status),
+            (Self::Level(level), "OrgnlNbOfTxs") => Self::Field(level, Field::Count),
+            (Self::Level(level), "NbOfTxsPerSts") => Self::StatusCount(level),
+            (Self::StatusCount(level), "DtldNbOfTxs") => Self::Field(level, Field::CountedPayments),
+            (Self::StatusCount(level), "DtldSts") => Self::Field(level, Field::CountedStatus),
+            (Self::Level(level), "StsRsnInf") => Self::ReasonInformation(level),
+            (Self::ReasonInformation(level), "Rsn") => Self::Reason(level),
+            (Self::ReasonInformation(level), "AddtlInf") | (Self::Reason(level), "Cd" | "Prtry") => {
                 Self::Field(level, Field::Reason)
             }
             _ => Self::Ignored,
@@ -54,7 +53,6 @@ impl Element {
 }
 
 pub fn read(answer: &mut Answer, options: Options, findings: &mut Findings) -> Result<FileKind, Failure> {
-    answer.skip_byte_order_mark()?;
     let mut reader = Reader::from_reader(answer);
     reader.config_mut().expand_empty_elements = true;
     let mut walk = Walk::new(options);
@@ -103,7 +101,7 @@ impl Walk {
                 let element = parent.unwrap_or(Element::Envelope).child(tag.local_name().as_ref(), self.options);
                 if matches!(element, Element::Envelope) {
                     self.note_namespaces(tag);
-                    if matches!(tag.local_name().as_ref(), b"RtrInf" | b"RtrRsnInf") {
+                    if matches!(tag.local_name().as_ref(), "RtrInf" | "RtrRsnInf") {
                         return Err("the bank returns a payment here, in a message that is not a pain.002: look the payment up in the file, and have its row resent if it is to be paid again; the reader `xml` can read such returns".into());
                     }
                 }
@@ -119,15 +117,15 @@ impl Walk {
                 }
                 _ => {}
             },
-            (Event::Text(text), Some(Element::Field(..))) => self.text.add_escaped(text, end),
+            (Event::Text(text), Some(Element::Field(..))) => self.text.add_escaped(text.as_bytes(), end),
             (Event::GeneralRef(name), Some(Element::Field(..))) => {
-                self.text.add_escaped(&[b"&".as_slice(), &name[..], b";".as_slice()].concat(), end);
+                self.text.add_escaped(["&", name, ";"].concat().as_bytes(), end);
             }
-            (Event::CData(text), Some(Element::Field(..))) => self.text.add_cdata(text, end),
-            (Event::Text(text), None) if text.iter().any(u8::is_ascii_graphic) => {
+            (Event::CData(text), Some(Element::Field(..))) => self.text.add_cdata(text.as_bytes(), end),
+            (Event::Text(text), None) if text.bytes().any(|byte| byte.is_ascii_graphic()) => {
                 return Err("the file has text outside of its XML; if it is encrypted or packed, set that up".into());
             }
-            // It could define entities, which the host would not resolve.
+            // It could define entities, which would not be resolved.
             (Event::DocType(_), _) => return Err("the XML has a document type, which no ISO 20022 message has".into()),
             _ => {}
         }
@@ -135,11 +133,11 @@ impl Walk {
     }
 
     fn note_namespaces(&mut self, tag: &BytesStart<'_>) {
-        let has = |part: &[u8]| tag.attributes_raw().windows(part.len()).any(|window| window == part);
-        if tag.local_name().as_ref() == b"Document" {
-            self.names_pain_002 |= has(b"pain.002");
+        let has = |part: &str| tag.attributes_raw().contains(part);
+        if tag.local_name().as_ref() == "Document" {
+            self.names_pain_002 |= has("pain.002");
         }
-        self.has_other_document |= has(b"iso:20022") || has(b"camt.0");
+        self.has_other_document |= has("iso:20022") || has("camt.0");
     }
 
     fn finish(self) -> Result<FileKind, Failure> {

@@ -95,7 +95,6 @@ pub fn read(
     advice: Option<&RowPlace>,
     findings: &mut Findings,
 ) -> Result<FileKind, Failure> {
-    answer.skip_byte_order_mark()?;
     let mut segments = Segments::new(answer);
     let (mut kind, mut number) = (FileKind::Other, 0_u64);
     while segments.begin_interchange()? {

@@ -1,6 +1,6 @@
 //! Cuts interchanges into segments, by the separators that each declares in its ISA segment.
 
-use std::io::BufRead as _;
+use std::io::{BufRead as _, Read as _};
 
 use waybill_guest::Failure;
 use waybill_guest::answers::{Answer, Word};
@@ -36,46 +36,46 @@ impl Segment {
     pub fn control_number(&self, index: usize) -> Result<Word, Failure> {
         let word = self.word(index)?;
         let length = word.bytes().len();
-        let zeros =
-            word.bytes().iter().take(length - 1).take_while(|byte| **byte == b'0' || is_line_break(**byte)).count();
+        let zeros = word.bytes().iter().take(length - 1).take_while(|byte| b"0\r\n".contains(byte)).count();
         Ok(word.slice(zeros..length))
     }
 }
 
 pub struct Segments<'a> {
     answer: &'a mut Answer,
-    separator: u8,
-    terminator: u8,
+    separator: char,
+    terminator: char,
 }
 
 impl<'a> Segments<'a> {
     pub fn new(answer: &'a mut Answer) -> Self {
-        Self { answer, separator: 0, terminator: 0 }
+        Self { answer, separator: '\0', terminator: '\0' }
     }
 
     /// Reads the next ISA segment, and takes its separators. It returns false at the file's end.
     pub fn begin_interchange(&mut self) -> Result<bool, Failure> {
         // Blanks and a mark for the file's end may follow an interchange.
-        let Some(first) = self.next_byte_but(|byte| byte <= b' ')? else { return Ok(false) };
-        let mut next = || self.next_byte_but(is_line_break);
-        if [Some(first), next()?, next()?] != b"ISA".map(Some) {
+        let Some(first) = self.next_but(|one| one <= ' ')? else { return Ok(false) };
+        let mut next = || self.next_but(is_line_break);
+        if [Some(first), next()?, next()?] != ['I', 'S', 'A'].map(Some) {
             return Err("an interchange must begin with ISA: check `name` under [answers]".into());
         }
         let separator = next()?.ok_or("the ISA segment is cut off")?;
         for _ in 1..ISA_ELEMENTS {
-            self.next_byte_but(|byte| byte != separator)?;
+            self.next_but(|one| one != separator)?;
         }
         // The last element is one character, the separator of components, and the terminator follows it.
-        self.next_byte_but(is_line_break)?;
-        let mut terminator = self.next_byte_but(|_| false)?.ok_or("the ISA segment is cut off")?;
+        self.next_but(is_line_break)?;
+        let mut terminator = self.next_but(|_| false)?.ok_or("the ISA segment is cut off")?;
         // A line break is the terminator if a segment follows it. Otherwise the line was wrapped here.
         while is_line_break(terminator) {
-            let next = self.answer.fill_buf()?.first().copied();
-            let Some(next) = next.filter(|byte| !byte.is_ascii_alphanumeric() && !b" \t".contains(byte)) else { break };
-            terminator = next;
-            self.answer.consume(1);
+            let next = self.answer.fill_buf()?.first();
+            if next.is_none_or(|byte| byte.is_ascii_alphanumeric() || b" \t".contains(byte)) {
+                break;
+            }
+            terminator = self.next_but(|_| false)?.unwrap_or(terminator);
         }
-        if terminator == separator || [separator, terminator].iter().any(u8::is_ascii_alphanumeric) {
+        if terminator == separator || [separator, terminator].iter().any(char::is_ascii_alphanumeric) {
             return Err("the ISA segment does not declare its separators".into());
         }
         (self.separator, self.terminator) = (separator, terminator);
@@ -85,40 +85,42 @@ impl<'a> Segments<'a> {
     /// The next segment of the interchange, or none at the file's end.
     pub fn next_segment(&mut self) -> Result<Option<Segment>, Failure> {
         let terminator = self.terminator;
-        let ends = |byte: u8| byte == terminator || (is_line_break(terminator) && is_line_break(byte));
-        let Some(first) = self.next_byte_but(|byte| byte <= b' ' || ends(byte))? else { return Ok(None) };
-        let (at, mut bytes) = (self.answer.position() - 1, vec![first]);
-        loop {
-            let chunk = self.answer.fill_buf()?;
-            let end = chunk.iter().position(|byte| ends(*byte));
-            let length = end.unwrap_or(chunk.len());
-            bytes.extend(chunk.iter().take(length));
-            self.answer.consume(length + usize::from(end.is_some()));
-            if bytes.len() > MOST_SEGMENT_BYTES {
+        let ends = |one: char| one == terminator || (is_line_break(terminator) && is_line_break(one));
+        let Some(first) = self.next_but(|one| one <= ' ' || ends(one))? else { return Ok(None) };
+        let (at, mut text) = (self.answer.position().saturating_sub(first.len_utf8() as u64), String::from(first));
+        while let Some(next) = self.next_but(|_| false)?.filter(|one| !ends(*one)) {
+            text.push(next);
+            if text.len() > MOST_SEGMENT_BYTES {
                 return Err("a segment is longer than 1 MiB".into());
             }
-            if end.is_some() || length == 0 {
-                let whole = Word::new(at, bytes);
-                let elements = whole.split(self.separator);
-                let id = elements.first().map_or_default(without_line_breaks);
-                return Ok(Some(Segment { whole, id, elements }));
-            }
         }
+        let word = |part: &str| Word::new(at + (part.as_ptr().addr() - text.as_ptr().addr()) as u64, part);
+        let elements: Vec<_> = text.split(self.separator).map(word).collect();
+        let id = elements.first().map_or_default(without_line_breaks);
+        Ok(Some(Segment { whole: Word::new(at, text), id, elements }))
     }
 
-    fn next_byte_but(&mut self, is_skipped: impl Fn(u8) -> bool) -> Result<Option<u8>, Failure> {
+    /// The next character that is not skipped. Some partners' separators are beyond ASCII.
+    fn next_but(&mut self, is_skipped: impl Fn(char) -> bool) -> Result<Option<char>, Failure> {
         while let Some(byte) = self.answer.fill_buf()?.first().copied() {
-            self.answer.consume(1);
-            if !is_skipped(byte) {
-                return Ok(Some(byte));
+            let character = if byte.is_ascii() {
+                self.answer.consume(1);
+                char::from(byte)
+            } else {
+                let mut bytes = vec![0; byte.leading_ones() as usize];
+                self.answer.read_exact(&mut bytes)?;
+                str::from_utf8(&bytes).ok().and_then(|text| text.parse().ok()).ok_or("the file is not UTF-8")?
+            };
+            if !is_skipped(character) {
+                return Ok(Some(character));
             }
         }
         Ok(None)
     }
 }
 
-const fn is_line_break(byte: u8) -> bool {
-    matches!(byte, b'\r' | b'\n')
+const fn is_line_break(character: char) -> bool {
+    matches!(character, '\r' | '\n')
 }
 
 fn without_line_breaks(word: &Word) -> String {

@@ -37,11 +37,13 @@ fn each_interchange_has_its_own_separators_and_line_breaks() {
         REFUSED.replace('\n', "\r\n") + "\x1a",
         REFUSED.replace('~', ""),
         REFUSED.replace('~', "\r"),
+        REFUSED.replace('~', "…"),
         REFUSED.replace("HARBOR", "HAR\r\nBOR").replace("AK1", "A\nK1"),
     ] {
         assert_eq!(read(&file, &[]), expected, "{file:?}");
     }
-    let several = format!("\u{feff}{}{REFUSED}", TA1.replace('*', "\x1d").replace('~', "\x1c"));
+    assert_eq!(read(&REFUSED.replace('*', "§"), &[]).replace('§', "*"), expected);
+    let several = format!("{}{REFUSED}", TA1.replace('*', "\x1d").replace('~', "\x1c"));
     assert_eq!(read(&several, &[]), format!("17 file: TA1 received | {expected}"));
     assert_eq!(read(&REFUSED.repeat(1500), &[]), vec![expected; 1500].join(" | "));
 }

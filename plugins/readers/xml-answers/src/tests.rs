@@ -35,7 +35,7 @@ fn only_the_returns_of_a_whole_notification_count() {
 
 #[test]
 fn attributes_prefixes_and_cdata_are_read() {
-    let file = "\u{feff}<!DOCTYPE R SYSTEM 'r.dtd'><p:R xmlns:p='x'><Errors><p:Error p:id = 'A&amp;B' />\
+    let file = "<!DOCTYPE R SYSTEM 'r.dtd'><p:R xmlns:p='x'><Errors><p:Error p:id = 'A&amp;B' />\
                 <Error id=\"2\"><![CDATA[<x>]]></Error></Errors><File>K</File></p:R>";
     assert_eq!(
         read(file, &format!("{ERRORS}; file_delivery_field: R/File")),

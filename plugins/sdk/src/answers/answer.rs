@@ -15,7 +15,7 @@ const MOST_LINE_BYTES: u64 = 1 << 20;
 /// Gives at most so many bytes from an offset: the host's `input`, or a test's bytes.
 pub(super) type Source = Rc<dyn Fn(u64, u32) -> Result<Vec<u8>, Failure>>;
 
-/// The partner's file, decrypted and unpacked. It is read from front to back, and only a chunk of it is in memory.
+/// The partner's file, decrypted and unpacked, and in UTF-8 if `encoding` is set under `[answers]`. It is read from front to back, and only a chunk of it is in memory.
 ///
 /// Take its lines with [`next_line`](Self::next_line), or give it to a parser as a [`BufRead`].
 pub struct Answer {

@@ -72,6 +72,12 @@ impl Cutter {
 
     fn word(&mut self, span: Span, escaping: Escaping) -> Result<String, Failure> {
         let word = self.text(span, escaping)?;
+        // A key that has lost a letter would match no row.
+        if word.contains(char::REPLACEMENT_CHARACTER) && str::from_utf8(&(self.source)(span.at, span.length)?).is_err()
+        {
+            let at = span.at;
+            return Err(format!("the value at byte {at} is not UTF-8: set `encoding` under [answers]").into());
+        }
         self.invalid_at = self.invalid_at.or((word.is_empty() || word.len() > MOST_WORD_BYTES).then_some(span.at));
         Ok(word)
     }

@@ -31,7 +31,7 @@ impl Word {
         String::from_utf8_lossy(self.bytes.trim_ascii())
     }
 
-    /// Its text as a finding has it: from UTF-8 or else Windows-1252, and without control characters or blanks around it.
+    /// Its text as a finding has it: without control characters or blanks around it.
     pub fn decoded(&self) -> String {
         decoding::text(&self.bytes, None, Escaping::Plain)
     }

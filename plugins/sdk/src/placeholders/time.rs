@@ -1,4 +1,8 @@
 //! Dates and times in a partner's notation. The host has applied the time zone already.
+//!
+//! The parts of a time are read by their position, because the setting `replace` may have changed its punctuation.
+
+use jiff_core::civil::{Date, Weekday};
 
 const CODES: &str = "write the format with %Y, %y, %m, %d, %j, %H, %M, %S, %3f (milliseconds) and %s (Unix time)";
 const NO_TIME: &str = "it is not a date or time like 2026-03-02T08:15:00";
@@ -22,7 +26,7 @@ pub fn format_time(time: &str, format: &str) -> Result<String, String> {
             Some('H') => written += digits(time, 11, 2)?,
             Some('M') => written += digits(time, 14, 2)?,
             Some('S') => written += digits(time, 17, 2)?,
-            Some('j') => written += &format!("{:03}", Day::of(time)?.of_year()),
+            Some('j') => written += &format!("{:03}", Day::of(time)?.0.day_of_year()),
             Some('s') => written += &unix_seconds(time)?.to_string(),
             Some('3') if characters.next() == Some('f') => {
                 digits(time, 17, 2)?;
@@ -43,51 +47,34 @@ pub fn add_days(time: &str, days: i16) -> Result<String, String> {
 
 /// A day of the Gregorian calendar, in the years 1 to 9999.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Day {
-    year: i64,
-    month: i64,
-    of_month: i64,
-}
+pub(super) struct Day(Date);
 
 impl Day {
     /// The day with which a date or a time begins.
     pub fn of(time: &str) -> Result<Self, String> {
-        let day = Self { year: number(time, 0, 4)?, month: number(time, 5, 2)?, of_month: number(time, 8, 2)? };
-        let exists = day.year > 0 && (1..=12).contains(&day.month) && (1..=day.days_in_month()).contains(&day.of_month);
-        if exists { Ok(day) } else { Err(NO_TIME.to_owned()) }
+        let date = Date::new(number(time, 0, 4)?, number(time, 5, 2)?, number(time, 8, 2)?);
+        date.ok().filter(|date| date.year() > 0).map(Self).ok_or_else(|| NO_TIME.to_owned())
     }
 
-    pub fn plus(mut self, days: i16) -> Result<Self, String> {
-        self.of_month += i64::from(days);
-        while self.of_month > self.days_in_month() {
-            self.of_month -= self.days_in_month();
-            (self.year, self.month) = if self.month == 12 { (self.year + 1, 1) } else { (self.year, self.month + 1) };
-        }
-        while self.of_month < 1 {
-            (self.year, self.month) = if self.month == 1 { (self.year - 1, 12) } else { (self.year, self.month - 1) };
-            self.of_month += self.days_in_month();
-        }
-        if (1..=9999).contains(&self.year) {
-            Ok(self)
-        } else {
-            Err("that day is outside the years 1 to 9999".to_owned())
-        }
+    pub fn plus(self, days: i16) -> Result<Self, String> {
+        let date = self.0.checked_add(days.into()).ok().filter(|date| date.year() > 0);
+        date.map(Self).ok_or_else(|| "that day is outside the years 1 to 9999".to_owned())
     }
 
     /// As `2026-03-02`.
     pub fn date(self) -> String {
-        format!("{:04}-{:02}-{:02}", self.year, self.month, self.of_month)
+        format!("{:04}-{:02}-{:02}", self.0.year(), self.0.month(), self.0.day())
     }
 
-    pub fn weekday(self) -> &'static str {
-        match self.since_1970().rem_euclid(7) {
-            0 => "thursday",
-            1 => "friday",
-            2 => "saturday",
-            3 => "sunday",
-            4 => "monday",
-            5 => "tuesday",
-            _ => "wednesday",
+    pub const fn weekday(self) -> &'static str {
+        match self.0.weekday() {
+            Weekday::Monday => "monday",
+            Weekday::Tuesday => "tuesday",
+            Weekday::Wednesday => "wednesday",
+            Weekday::Thursday => "thursday",
+            Weekday::Friday => "friday",
+            Weekday::Saturday => "saturday",
+            Weekday::Sunday => "sunday",
         }
     }
 
@@ -96,23 +83,6 @@ impl Day {
         let without_offset = time.strip_suffix(fraction_and_offset(time).1).unwrap_or(time);
         self.date() + without_offset.get(10..).unwrap_or_default()
     }
-
-    fn days_in_month(self) -> i64 {
-        match self.month {
-            2 => 28 + i64::from(self.year % 4 == 0 && (self.year % 100 != 0 || self.year % 400 == 0)),
-            4 | 6 | 9 | 11 => 30,
-            _ => 31,
-        }
-    }
-
-    fn of_year(self) -> i64 {
-        (1..self.month).map(|month| Self { month, ..self }.days_in_month()).sum::<i64>() + self.of_month
-    }
-
-    fn since_1970(self) -> i64 {
-        let days_before = |year: i64| (year - 1) * 365 + (year - 1) / 4 - (year - 1) / 100 + (year - 1) / 400;
-        days_before(self.year) - days_before(1970) + self.of_year() - 1
-    }
 }
 
 fn digits(time: &str, at: usize, length: usize) -> Result<&str, &'static str> {
@@ -120,7 +90,7 @@ fn digits(time: &str, at: usize, length: usize) -> Result<&str, &'static str> {
     part.filter(|_| time.get(4..5) == Some("-")).ok_or(NO_TIME)
 }
 
-fn number(time: &str, at: usize, length: usize) -> Result<i64, &'static str> {
+fn number<T: std::str::FromStr>(time: &str, at: usize, length: usize) -> Result<T, &'static str> {
     digits(time, at, length)?.parse().map_err(|_| NO_TIME)
 }
 
@@ -132,9 +102,9 @@ fn fraction_and_offset(time: &str) -> (&str, &str) {
 }
 
 fn unix_seconds(time: &str) -> Result<i64, String> {
-    let of_day = number(time, 11, 2)? * 3600 + number(time, 14, 2)? * 60 + number(time, 17, 2)?;
+    let of_day = number::<i64>(time, 11, 2)? * 3600 + number::<i64>(time, 14, 2)? * 60 + number::<i64>(time, 17, 2)?;
     let offset = offset_seconds(fraction_and_offset(time).1).ok_or(NO_OFFSET)?;
-    Ok(Day::of(time)?.since_1970() * 86_400 + of_day - offset)
+    Ok(i64::from(Day::of(time)?.0.to_unix_epoch_day().day()) * 86_400 + of_day - offset)
 }
 
 /// Reads `Z`, `+01:00`, `+0100` or `+01`.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 use serde::{Deserialize, Serialize};
 use waybill_rules::answers::x12::is_functional_group;
 use waybill_rules::answers::{AnswerPattern, AnswerResult, TieBy};
@@ -52,6 +53,9 @@ pub struct AnswerTerms {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub reads_returns: bool,
     pub unpack: Option<Packing>,
+    /// The standard name of the answers' encoding, if it is set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encoding: Option<&'static str>,
     /// The name of the file with the partner's public keys.
     pub signed_by: Option<String>,
     /// The content of that file, once the manifest has been read with its files.
@@ -98,11 +102,50 @@ impl AnswerTerms {
         self.accepts_unnamed_rows || self.accepts_by_silence
     }
 
-    /// The reader's settings. A built-in reader is also told if a blank result means "received".
-    pub fn reader_options(&self) -> BTreeMap<String, String> {
-        let takes_blanks = self.meanings.contains_key("") && self.reader.builtin().is_some();
-        let blanks = takes_blanks.then(|| ("blank_results".to_owned(), "yes".to_owned()));
-        self.options.clone().into_iter().chain(blanks).collect()
+    /// The reader's settings, for an answer that was converted from this encoding. A built-in reader is also told if a
+    /// blank result means "received", and if each character was one of the bytes that the partner counts.
+    pub fn reader_options(&self, converted_from: Option<&'static Encoding>) -> BTreeMap<String, String> {
+        let mut options = self.options.clone();
+        if self.meanings.contains_key("") && self.reader.builtin().is_some() {
+            options.insert("blank_results".to_owned(), "yes".to_owned());
+        }
+        if self.reads_by_position() && converted_from.is_some_and(Encoding::is_single_byte) {
+            options.insert("positions".to_owned(), "characters".to_owned());
+        }
+        options
+    }
+
+    pub fn encoding(&self) -> Option<&'static Encoding> {
+        Encoding::for_label(self.encoding?.as_bytes())
+    }
+
+    /// The encodings to try if none is set. A reader of the bundle's own has none, because it may read a binary format.
+    pub fn default_encodings(&self) -> &'static [&'static Encoding] {
+        static STRICT: [&Encoding; 1] = [UTF_8];
+        static LENIENT: [&Encoding; 2] = [UTF_8, WINDOWS_1252];
+        match self.reader.builtin().map(|builtin| builtin.name) {
+            None => &[],
+            // These formats have their ids in ASCII, and an accent in someone's name must not hide a returned payment.
+            Some("pain002" | "camt054" | "nacha" | "x12") => &LENIENT,
+            Some(_) => &STRICT,
+        }
+    }
+
+    fn reads_by_position(&self) -> bool {
+        self.reader.builtin().is_some_and(|builtin| ["fixed-width", "nacha"].contains(&builtin.name))
+    }
+
+    /// Refuses an encoding whose conversion would move the fields that a reader finds by counting bytes.
+    fn require_known_positions(self) -> Result<Self, KeyFault> {
+        let moves_bytes = self.encoding().is_some_and(|encoding| encoding != UTF_8 && !encoding.is_single_byte());
+        let counts_characters = self.options.get("positions").is_some_and(|unit| unit == "characters");
+        if !self.reads_by_position() || !moves_bytes || counts_characters {
+            return Ok(self);
+        }
+        let what = "this encoding has characters of several bytes, so the reader cannot count its bytes; if the partner \
+            counts characters, set positions = \"characters\" for `fixed-width`, and otherwise write \
+            encoding = \"windows-1252\", which reads keys and codes in ASCII correctly";
+        Err(("encoding", what.to_owned()))
     }
 
     pub fn reads_x12(&self) -> bool {
@@ -147,6 +190,7 @@ pub(crate) struct WrittenAnswers {
     #[serde(default)]
     refused: Vec<String>,
     unpack: Option<Packing>,
+    encoding: Option<String>,
     signed_by: Option<String>,
     #[serde(default)]
     options: BTreeMap<String, String>,
@@ -169,6 +213,7 @@ impl WrittenAnswers {
         let reader = component.check(World::Answers, &["answers", at], document)?;
         self.terms(reader)
             .and_then(AnswerTerms::require_bank_reader)
+            .and_then(AnswerTerms::require_known_positions)
             .map_err(|(key, what)| document.fault(&["answers", at, key], what))
     }
 
@@ -241,6 +286,7 @@ impl WrittenAnswers {
             functional_group: self.functional_group,
             accepts_unnamed_rows: self.unnamed_rows.is_some(),
             unpack: self.unpack,
+            encoding: self.encoding.as_deref().map(standard_name).transpose()?,
             signed_by: self.signed_by,
             public_keys: None,
             options: self.options,
@@ -279,6 +325,12 @@ impl WrittenAnswers {
         }
         Ok(meanings.into_iter().map(|(word, (_, result))| (word, result)).collect())
     }
+}
+
+fn standard_name(encoding: &str) -> Result<&'static str, KeyFault> {
+    Encoding::for_label_no_replacement(encoding.as_bytes()).map(Encoding::name).ok_or_else(|| {
+        ("encoding", format!("the encoding {encoding:?} is not known; write one such as windows-1252 or iso-8859-2"))
+    })
 }
 
 fn within(key: &'static str, value: u64, most: u64) -> Result<u64, KeyFault> {

@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use encoding_rs::{Encoding, UTF_8};
 use flate2::read::{DeflateDecoder, MultiGzDecoder};
 
 use super::payment_terms::PaymentTerms;
@@ -21,43 +21,14 @@ pub(super) struct Excerpt {
     pub may_have_other_terms: bool,
 }
 
-/// What is known of a file's encoding before it is read.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Encodings {
-    /// The one that the person asked for.
-    asked: Option<&'static Encoding>,
-    /// The one that the bundle sets today. The file may be older, or may have been uploaded.
-    of_bundle: Option<&'static Encoding>,
-}
-
-impl Encodings {
-    pub fn new(asked: Option<&str>, of_bundle: Option<&str>) -> Result<Self, String> {
-        let named = |label: &str| Encoding::for_label_no_replacement(label.as_bytes());
-        let unknown =
-            |label| format!("the encoding {label:?} is not known; write one such as windows-1250 or utf-16le");
-        let asked = asked.map(|label| named(label).ok_or_else(|| unknown(label))).transpose()?;
-        Ok(Self { asked, of_bundle: of_bundle.and_then(named) })
-    }
-
-    /// Returns `None` if only a guess is left.
-    fn detect(self, head: &[u8]) -> Option<&'static Encoding> {
-        // Most characters of a file in UTF-16 have a zero as their high byte.
-        let has_zeros_at =
-            |place| head.iter().skip(place).step_by(2).filter(|byte| **byte == 0).count() * 4 > head.len();
-        let wide = match (has_zeros_at(0), has_zeros_at(1)) {
-            (true, false) => Some(UTF_16BE),
-            (false, true) => Some(UTF_16LE),
-            (true, true) | (false, false) => None,
-        };
-        // The head may end in the middle of a character.
-        let is_utf_8 =
-            std::str::from_utf8(head).err().is_none_or(|error| error.error_len().is_none() && head.len() == HEAD_BYTES);
-        let marked = Encoding::for_bom(head).map(|(encoding, _)| encoding);
-        self.asked
-            .or(marked)
-            .or(wide)
-            .or(is_utf_8.then_some(UTF_8))
-            .or(self.of_bundle.filter(|encoding| *encoding != UTF_8))
+/// The encoding of a file without a byte order mark: the one that the person asked for, or else the one that the bundle
+/// sets today, or else UTF-8.
+pub(super) fn encoding(asked: Option<&str>, of_bundle: Option<&str>) -> Result<&'static Encoding, String> {
+    let named = |label: &str| Encoding::for_label_no_replacement(label.as_bytes());
+    match asked {
+        Some(label) => named(label)
+            .ok_or_else(|| format!("the encoding {label:?} is not known; write one such as windows-1250 or utf-16le")),
+        None => Ok(of_bundle.and_then(named).unwrap_or(UTF_8)),
     }
 }
 
@@ -67,7 +38,7 @@ impl Excerpt {
     }
 
     /// `is_whole` says that `start` is all of the file.
-    pub fn of(start: &[u8], is_whole: bool, most_lines: usize, encodings: Encodings) -> Self {
+    pub fn of(start: &[u8], is_whole: bool, most_lines: usize, encoding: &'static Encoding) -> Self {
         let mut notes = Vec::new();
         let content: Box<dyn Read + '_> = if start.starts_with(b"\x1f\x8b") {
             notes.push("The file is compressed with gzip. These lines are shown decompressed.".to_owned());
@@ -92,20 +63,21 @@ impl Excerpt {
         let is_cut =
             content.take(HEAD_BYTES as u64).read_to_end(&mut head).is_err() || head.len() == HEAD_BYTES || !is_whole;
 
-        let detected = encodings.detect(&head);
-        let (text, encoding, _) = detected.unwrap_or(WINDOWS_1252).decode(&head);
+        let (text, encoding, _) = encoding.decode(&head);
+        let name = encoding.name();
         if !is_text(&text) || (text.is_empty() && is_cut) {
-            return Self::none(
-                "The file is binary, or was uploaded already encrypted, so it is not shown. Download it to see it."
-                    .to_owned(),
-            );
+            return Self::none(format!(
+                "The file is not text in {name}, so it is not shown. Choose another encoding, or download the file if \
+                 it is binary or was uploaded already encrypted."
+            ));
         }
-        if detected.is_none() {
-            notes.push(
-                "The file is not UTF-8. It is read as windows-1252, so some letters may be shown wrongly.".to_owned(),
-            );
+        // The head may end in the middle of a character.
+        if text.trim_end_matches(char::REPLACEMENT_CHARACTER).contains(char::REPLACEMENT_CHARACTER) {
+            notes.push(format!(
+                "Some bytes are not {name}. Choose another encoding, such as windows-1252, to see them."
+            ));
         } else if encoding != UTF_8 {
-            notes.push(format!("The file is read as {}.", encoding.name()));
+            notes.push(format!("The file is read as {name}."));
         }
         if text.is_empty() {
             notes.push("The content is empty.".to_owned());

@@ -16,7 +16,7 @@ use waybill_uploads::{Content, UploadError, Uploads};
 
 use super::changes::RowChanges;
 use super::comparison::Comparison;
-use super::excerpt::{Encodings, Excerpt};
+use super::excerpt::{self, Excerpt};
 use super::list::chosen;
 use super::payment_terms::PaymentTerms;
 use super::summary::name_of_clear_text;
@@ -157,11 +157,11 @@ pub async fn preview(
     let (job, kept) = chosen(pool, job, request.file.as_deref()).await?;
     let terms = store::registered_terms(pool, TenantId(job.tenant), DestinationId(job.destination)).await?;
     let of_bundle = terms.as_ref().and_then(|terms| terms.manifest.pointer("/options/encoding")?.as_str());
-    let encodings = Encodings::new(request.encoding.as_deref(), of_bundle).map_err(OperationError::invalid)?;
+    let encoding = excerpt::encoding(request.encoding.as_deref(), of_bundle).map_err(OperationError::invalid)?;
     let mut files = Vec::new();
     for one in kept.iter().take(MOST_PREVIEWS) {
         let Excerpt { lines, has_more, notes, payment_terms, may_have_other_terms } =
-            excerpt(pool, uploads, one, request.lines, encodings).await?;
+            excerpt(pool, uploads, one, request.lines, encoding).await?;
         let (name, Upload { bytes, sha256, .. }) = (one.name.clone(), &one.content);
         files.push(FilePreview {
             name,
@@ -251,7 +251,7 @@ async fn excerpt(
     uploads: &Uploads,
     kept: &KeptFile,
     lines: usize,
-    encodings: Encodings,
+    encoding: &'static encoding_rs::Encoding,
 ) -> Result<Excerpt, OperationError> {
     let stored = kept.clear_text.as_ref().unwrap_or(&kept.content);
     if kept.is_encrypted && kept.clear_text.is_none() && !stored.removed {
@@ -260,7 +260,7 @@ async fn excerpt(
     // The first piece has been read already, so it cannot fail.
     let start =
         open(pool, uploads, &kept.name, stored).await?.stream.next().await.and_then(Result::ok).unwrap_or_default();
-    let mut excerpt = Excerpt::of(&start, start.len() as u64 == stored.bytes, lines, encodings);
+    let mut excerpt = Excerpt::of(&start, start.len() as u64 == stored.bytes, lines, encoding);
     if kept.clear_text.is_some() {
         excerpt.notes.insert(0, "The file is sent encrypted. This is the stored unencrypted copy.".to_owned());
     }

@@ -26,8 +26,7 @@ pub struct XmlParser {
 impl Parser for XmlParser {
     const IS_XML: bool = true;
 
-    fn new(mut answer: Answer) -> Result<Self, Failure> {
-        answer.skip_byte_order_mark()?;
+    fn new(answer: Answer) -> Result<Self, Failure> {
         Ok(Self {
             reader: Reader::from_reader(answer.take(0)),
             buffer: Vec::new(),
@@ -60,7 +59,7 @@ impl XmlParser {
             return Err("a text or a tag is longer than 4 MiB: ask the partner".into());
         }
         let end = self.reader.get_ref().get_ref().position();
-        let start = |content: &[u8], closing: &str| end - (content.len() + closing.len()) as u64;
+        let start = |content: &str, closing: &str| end - (content.len() + closing.len()) as u64;
         match event.map_err(|_| MALFORMED)? {
             Event::Start(tag) => {
                 check_depth(self.depth)?;
@@ -76,19 +75,19 @@ impl XmlParser {
                 self.depth = self.depth.checked_sub(1).ok_or(MALFORMED)?;
                 self.ready.push_back(Token::Close);
             }
-            Event::Text(text) if self.depth == 0 && !text.iter().any(u8::is_ascii_graphic) => {}
+            Event::Text(text) if self.depth == 0 && !text.bytes().any(|byte| byte.is_ascii_graphic()) => {}
             Event::Text(_) | Event::GeneralRef(_) | Event::CData(_) if self.depth == 0 => {
                 return Err(
                     "the file has text outside of its XML: see what it says, and check `name` under [answers]".into()
                 );
             }
-            Event::Text(text) => self.ready.push_back(Token::Escaped(Word::new(start(&text, ""), &*text))),
+            Event::Text(text) => self.ready.push_back(Token::Escaped(Word::new(start(&text, ""), text.as_bytes()))),
             Event::GeneralRef(name) => {
-                let written = [b"&".as_slice(), &name, b";"].concat();
+                let written = format!("&{};", &*name);
                 self.ready.push_back(Token::Escaped(Word::new(start(&written, ""), written)));
             }
-            Event::CData(text) => self.ready.push_back(Token::Literal(Word::new(start(&text, "]]>"), &*text))),
-            Event::DocType(text) if text.contains(&b'[') => {
+            Event::CData(text) => self.ready.push_back(Token::Literal(Word::new(start(&text, "]]>"), text.as_bytes()))),
+            Event::DocType(text) if text.contains('[') => {
                 return Err(
                     "the XML's document type has definitions, which are not read: ask the partner to leave them out"
                         .into(),
@@ -108,12 +107,12 @@ impl XmlParser {
 /// `at` is the offset of the tag's name.
 fn open(tag: &BytesStart<'_>, at: u64, ready: &mut VecDeque<Token>) -> Result<(), Failure> {
     // The parser's names and raw values are slices of the tag.
-    let word = |part: &[u8]| Word::new(at + (part.as_ptr().addr() - tag.as_ptr().addr()) as u64, part);
+    let word = |part: &str| Word::new(at + (part.as_ptr().addr() - tag.as_ptr().addr()) as u64, part);
     ready.push_back(Token::Open(word(tag.local_name().as_ref())));
     // A field that is given twice is found later, without the parser's comparison of all names.
     for attribute in tag.attributes().with_checks(false) {
         let attribute = attribute.map_err(|_| MALFORMED)?;
-        if attribute.key.as_namespace_binding().is_none() && !attribute.key.as_ref().starts_with(b"xsi:") {
+        if attribute.key.as_namespace_binding().is_none() && !attribute.key.as_ref().starts_with("xsi:") {
             let name = word(attribute.key.local_name().as_ref());
             let name = Word::new(name.span().at - 1, [b"@", name.bytes()].concat());
             ready.extend([Token::Open(name), Token::Escaped(word(&attribute.value)), Token::Close]);
