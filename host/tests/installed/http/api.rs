@@ -109,7 +109,11 @@ async fn api_03_edits_and_corrections_need_the_current_etag_and_paging_is_stable
         )
     };
     correct("completed", "If-Match: \"3-Failed\"").is(412, &[]);
+    correct("completed", &tag()).is(409, &["NothingToCorrect"]);
     correct("not_delivered", &tag()).is(200, &["Corrected"]);
+    let with_code = json!({ "to": "completed", "failure_reason": "NotDelivered", "reason": "r", "evidence": "e" });
+    api.send("POST", &format!("{path}/corrections"), &with_code.to_string(), &[&new_key(), &tag()])
+        .is(409, &["CodeWithoutFailure"]);
     let history = api.get(&format!("{path}/history")).is(200, &["PublishIntended", "job.correct"]);
     assert!(history.header("content-disposition").starts_with("attachment"));
     for step in api.get(&format!("{path}/explanation")).is(200, &["\"request\""]).json["next"].as_array().unwrap() {
