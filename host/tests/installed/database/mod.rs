@@ -6,6 +6,7 @@ pub mod recoveries;
 mod recovery_mode;
 mod released;
 mod released_host;
+mod released_journals;
 mod restores;
 mod retention;
 mod setups;
