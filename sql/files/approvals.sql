@@ -221,8 +221,12 @@ BEGIN
     ) || this_job.id;
     WITH changed AS (
         UPDATE kept_files
-        SET waits_because = concat_ws(' ', why, waits_because), approved_by = NULL, approved_at = NULL,
-            approved_by_second_person = false, token_issued_by = NULL
+        SET waits_because = concat_ws(
+                ' ', why, 'The earlier approval by ' || approved_by || ' no longer counts.',
+                -- The new reason says more than the warning of `sql/settings/versions.sql`.
+                nullif(regexp_replace(waits_because, ' ?The file was built under earlier settings.*right[.]', ''), '')
+            ),
+            approved_by = NULL, approved_at = NULL, approved_by_second_person = false, token_issued_by = NULL
         WHERE job_id = ANY (unsent) AND is_fixed AND strpos(coalesce(waits_because, ''), why) = 0
         RETURNING job_id
     )

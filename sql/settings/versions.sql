@@ -277,7 +277,7 @@ BEGIN
         array_to_string(former.signed_by, ', ')
     ))
     WHERE former.signed_by IS NOT NULL AND needs_second_person AND approved_by IS NULL
-      AND coalesce(waits_because, '') NOT LIKE '%built under earlier settings%'
+      AND coalesce(waits_because, '') !~ 'built under (earlier settings|a bundle that is no longer trusted)'
       AND job_id IN (SELECT id FROM export_jobs WHERE destination_id = stored.destination_id AND status = 'Queued');
 
     -- `destinations` keeps the rules of the highest revision, so its trigger `follow_rules` does not see the schedules

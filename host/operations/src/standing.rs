@@ -317,8 +317,8 @@ fn remarks_on_answers(standing: &Standing) -> Vec<String> {
     }
     if standing.unknown_rows > 0 {
         remarks.push(format!(
-            "The partner quoted {} that no row of the file has. If the template or the builder changes the row_key, \
-             make that change in the query instead.",
+            "The partner quoted {} that no row of the file has. If letters are garbled, correct `encoding` under \
+             [answers]. If the template or the builder changes the row_key, make that change in the query instead.",
             counted(standing.unknown_rows, "id")
         ));
     }

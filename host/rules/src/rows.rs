@@ -254,8 +254,8 @@ impl RowsObstacle {
             Self::Returned => "This file failed, so its rows were moved to a later file.",
             Self::Outdated => "The file contains an outdated version of a row. A newer version has already been sent.",
             Self::Decided => {
-                "After the file was built, someone skipped some of its rows or marked them to be sent again. Rows \
-                 that are still due go into the next file."
+                "After the file was built, someone gave it up, skipped some of its rows or marked them to be sent \
+                 again. Rows that are still due go into the next file."
             }
             Self::Overtaken => {
                 "Rows in the delivered files of this set have since gone into a later file, so completing the set \

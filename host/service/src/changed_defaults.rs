@@ -20,7 +20,9 @@ pub(crate) fn of_bundle(bundle: &Bundle) -> Vec<String> {
         notes.chain(of_builds).flatten().collect::<Vec<_>>()
     };
     let mut notes: BTreeSet<_> = bundle.destinations.iter().flat_map(|one| of_destination(one)).collect();
-    let expects_utf_8 = |terms: &AnswerTerms| terms.encoding.is_none() && terms.default_encodings().len() == 1;
+    let expects_utf_8 = |terms: &AnswerTerms| {
+        terms.encoding.is_none() && terms.encoding().is_some_and(|default| !default.is_single_byte())
+    };
     notes.extend(bundle.manifest.answers().iter().any(expects_utf_8).then_some(
         "An answer that is not in UTF-8, and does not declare its encoding, now needs attention. If the partner uses \
          another encoding, set it under [answers], as in `encoding = \"windows-1252\"`.",

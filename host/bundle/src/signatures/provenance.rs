@@ -67,8 +67,8 @@ impl Trust {
         let lost: Vec<_> = signers.iter().map(String::as_str).filter(|name| !left.contains(name)).collect();
         (left.len() < self.required.min(signers.len())).then(|| {
             format!(
-                "The file was {UNTRUSTED_BUNDLE}, because the signature of {} no longer counts. Refuse the file unless \
-                 that bundle was right.",
+                "The file was {UNTRUSTED_BUNDLE}, because the signature of {} no longer counts. Approve it only if \
+                 that bundle was right, and otherwise give the job up.",
                 lost.join(" and of ")
             )
         })

@@ -128,8 +128,8 @@ fn why_untied(part: &AnswerPart) -> String {
         }
         Some(WhyUntied::OtherRows) => format!(
             "This could match {jobs}, but that file contained none of the rows named here. Either the answer is \
-             about another file, or the partner does not quote the row_key exactly. Line numbers and other labels \
-             match only if the builder reports them, as with the setting row_numbers."
+             about another file, or the partner does not quote the row_key exactly. If letters are garbled, correct \
+             `encoding` under [answers]. Line numbers and other labels match only if the builder reports them, as with the setting row_numbers."
         ),
         Some(WhyUntied::AfterLoss) => format!(
             "This could match {jobs}, but it may be about a later file that the database lost in a restore or \

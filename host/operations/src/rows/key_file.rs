@@ -26,13 +26,16 @@ pub(super) fn read(row_key: &[String], text: &str) -> Result<Vec<Vec<String>>, O
         return Err(refuse(format!("has more than {} MiB, so split it", MOST_KEY_BYTES >> 20)));
     }
     let text = waybill_rules::text::from_utf8_or_marked(text.as_bytes());
-    let (text, separator) = (&*text, delimiter_of(text.as_bytes()));
+    // This line tells a spreadsheet the delimiter.
+    let text = text.split_once('\n').filter(|(first, _)| first.starts_with("sep=")).map_or(&*text, |(_, rest)| rest);
+    let separator = delimiter_of(text.as_bytes());
     // In a file that uses quotes, the quotes decide which blanks belong to a value.
     let trim = if text.contains('"') { Trim::None } else { Trim::All };
     let lines = |separator| {
         let mut reader = ReaderBuilder::new();
         reader.has_headers(false).flexible(true).delimiter(separator).trim(trim);
-        let is_blank = |line: &StringRecord| line.iter().all(|value| value.trim().is_empty());
+        let is_blank =
+            |line: &StringRecord| line.as_slice().trim().bytes().all(|byte| byte == b' ' || DELIMITERS.contains(&byte));
         reader.from_reader(text.as_bytes()).into_records().filter(move |line| !line.as_ref().is_ok_and(is_blank))
     };
     let header = lines(separator).next().and_then(Result::ok).unwrap_or_default();
@@ -99,6 +102,7 @@ mod tests {
     #[test]
     fn files_are_read_as_people_save_them() {
         assert_eq!(keys("id", "\u{feff}007 \r\n\r\nSmith, J\r\n").unwrap(), "007/Smith, J");
+        assert_eq!(keys("id", "sep=;\r\nZoë\r\n;\r\n").unwrap(), "Zoë");
         assert_eq!(keys("id", "amount;ID\n1,50;7\n").unwrap(), "7");
         assert_eq!(keys("a b", "1\t2\n3\t\n").unwrap(), "1+2/3+");
         assert_eq!(keys("a b", "b,a\n\"x, \",1").unwrap(), "1+x, ");

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, Write};
 
-use encoding_rs::{DecoderResult, Encoding, UTF_8, WINDOWS_1252};
+use encoding_rs::{DecoderResult, Encoding, UTF_8};
 use quick_xml::events::Event;
 use waybill_bundle::AnswerTerms;
 use waybill_envelope::{is_gzip, is_zip};
@@ -10,39 +10,37 @@ use waybill_envelope::{is_gzip, is_zip};
 /// A byte of another encoding becomes at most this many bytes of UTF-8.
 pub(super) const MOST_GROWTH: u64 = 3;
 
-/// The encodings that a file may have. The first one that fits all of its bytes counts.
-pub(super) struct Candidates {
-    /// It is empty for a reader that gets the bytes as they are.
-    pub encodings: Vec<&'static Encoding>,
-    /// The length of the file's byte order mark.
-    pub mark_bytes: usize,
-}
-
-impl Candidates {
-    /// `start` is the beginning of the file.
-    pub fn of(terms: &AnswerTerms, start: &[u8]) -> Self {
-        let (marked, mark_bytes) = Encoding::for_bom(start).unzip();
-        let (set, defaults) = (terms.encoding(), terms.default_encodings());
-        let encodings = match marked {
-            Some(utf_16) if utf_16 != UTF_8 => vec![utf_16],
-            _ if set.is_none() && defaults.is_empty() => Vec::new(),
-            _ => {
-                let mut all = Vec::from_iter(marked.or_else(|| declared_in(start)));
-                all.extend(if set.is_some() { set.as_slice() } else { defaults });
-                all.dedup();
-                all
-            }
-        };
-        Self { encodings, mark_bytes: mark_bytes.unwrap_or_default() }
+/// Returns the encodings that a file with this `start` may have, of which the first that fits all of its bytes counts.
+/// There are none for a reader that gets the bytes as they are. An error says why the file is not text.
+pub(super) fn candidates(terms: &AnswerTerms, start: &[u8]) -> Result<Vec<&'static Encoding>, String> {
+    let marked = Encoding::for_bom(start).map(|(encoding, _)| encoding);
+    if let Some(utf_16) = marked.filter(|marked| *marked != UTF_8) {
+        return Ok(vec![utf_16]);
     }
+    let Some(configured) = terms.encoding() else { return Ok(Vec::new()) };
+    if is_gzip(start) || is_zip(start) {
+        let why = "it is an archive or a workbook; for an archive, set `unpack` under [answers] in partner.toml";
+        return Err(why.to_owned());
+    }
+    let mut all = Vec::from_iter(marked.or_else(|| declared_in(start).flatten()));
+    all.push(configured);
+    // An encoding of single bytes fits any file. It would garble the keys of a partner who has moved to UTF-8, and shift
+    // the fields of fixed-width records to other rows.
+    if let Some(first) = all.iter().position(|encoding| encoding.is_single_byte()) {
+        all.insert(first, UTF_8);
+    }
+    all.dedup();
+    Ok(all)
 }
 
-fn declared_in(start: &[u8]) -> Option<&'static Encoding> {
+/// The encoding that an XML declaration names. The inner value is `None` if that is not supported.
+#[expect(clippy::option_option, reason = "an unsupported encoding has a message of its own")]
+fn declared_in(start: &[u8]) -> Option<Option<&'static Encoding>> {
     let Event::Decl(declaration) = quick_xml::Reader::from_reader(start.trim_ascii_start()).read_event().ok()? else {
         return None;
     };
     // A declaration that could be read like this is not in UTF-16, whatever it says.
-    Encoding::for_label_no_replacement(declaration.encoding()?.ok()?.as_bytes()).map(Encoding::output_encoding)
+    Some(Encoding::for_label_no_replacement(declaration.encoding()?.ok()?.as_bytes()).map(Encoding::output_encoding))
 }
 
 /// Writes the text as UTF-8. If a byte does not fit the encoding, it stops there, and returns that byte's offset.
@@ -70,15 +68,15 @@ pub(super) fn convert(
 /// Says why a file that begins with `start` is unreadable, if the byte at `offset` does not fit its last candidate.
 pub(super) fn why_unreadable(start: &[u8], encoding: &'static Encoding, offset: u64) -> String {
     let invalid = format!("it is not valid {} at byte {offset}", encoding.name());
-    if is_gzip(start) || is_zip(start) {
-        "it is an archive or a workbook; for an archive, set `unpack` under [answers] in partner.toml".to_owned()
-    } else if Encoding::for_bom(start).is_some_and(|(marked, _)| marked != UTF_8) {
+    if Encoding::for_bom(start).is_some_and(|(marked, _)| marked != UTF_8) {
         format!("{invalid}, so it is damaged or cut off; ask the partner to send it again")
+    } else if declared_in(start) == Some(None) {
+        format!("{invalid}, and the encoding that it declares is not supported; ask the partner for UTF-8")
     } else {
         format!(
             "{invalid}; unless it is cut off there, ask the partner for its encoding, and set that under [answers] in \
              partner.toml, as in encoding = \"{}\"",
-            WINDOWS_1252.name()
+            if start.get(1) == Some(&0) { "utf-16le" } else { "windows-1252" }
         )
     }
 }
@@ -118,7 +116,7 @@ mod tests {
             (b"<?xml version='1.0'?><a encoding='latin2'/>", None),
             (b"id;encoding='latin2'", None),
         ] {
-            assert_eq!(declared_in(file), expected);
+            assert_eq!(declared_in(file).flatten(), expected);
         }
     }
 }

@@ -14,8 +14,7 @@ use waybill_bundle::{AnswerTerms, Packing};
 use waybill_envelope::{self as envelope, OpenError, Opened};
 use waybill_spool::{Spool, SpoolError, SpoolFile};
 
-use super::decoding::{self, Candidates};
-use super::{AnswerError, keys};
+use super::{AnswerError, decoding, keys};
 use crate::destination::Destination;
 
 const BLOCK_BYTES: usize = 256 << 10;
@@ -153,8 +152,11 @@ impl Layers {
     /// Replaces the content with its text in UTF-8, and returns the value for [`AnswerReport::encoding`].
     fn decode(&self, content: &mut SpoolFile) -> Result<Result<Option<&'static Encoding>, String>, AnswerError> {
         let begins = start(content)?;
-        let Candidates { encodings, mark_bytes } = Candidates::of(&self.terms, &begins);
-        let mut result = Ok(None);
+        let encodings = match decoding::candidates(&self.terms, &begins) {
+            Ok(encodings) => encodings,
+            Err(why) => return Ok(Err(why)),
+        };
+        let (mut result, mark_bytes) = (Ok(None), Encoding::for_bom(&begins).map_or(0, |(_, length)| length));
         for encoding in encodings {
             let convert = |output: &mut dyn Write| {
                 let mut input = self.input(content);

@@ -26,9 +26,11 @@ async fn bytes_that_do_not_fit_need_attention_until_the_encoding_is_set() -> any
 
     revise(&acme, "builtin = 'csv'\nunnamed", "builtin = 'csv'\nencoding = 'latin2'\nunnamed").await?;
     acme.until("waybill row find Łódź", "zamknięte").await?;
-    // A byte order mark takes precedence over the setting.
-    answer(&acme, "two", "\u{feff}file,row,result,reason\nfirst,Köln,refused,gelöscht\n").await?;
+    // The partner has moved to UTF-8.
+    answer(&acme, "two", "file,row,result,reason\nfirst,Köln,refused,gelöscht\n").await?;
     acme.until("waybill row find Köln", "gelöscht").await?;
+    let packed = answer(&acme, "three", &b"\x1f\x8b\x08\0\0\0\0\0"[..]).await?;
+    acme.run(&format!("waybill answer show {packed}")).says(0, &["set `unpack`"]);
 
     // A stored answer keeps its result when it can no longer be decoded.
     revise(&acme, "encoding = 'latin2'\n", "").await?;
@@ -67,5 +69,7 @@ async fn positions_count_the_bytes_that_the_partner_wrote() -> anyhow::Result<()
     let _host = acme.host().await?;
     acme.delivered("first").await?;
     answer(&acme, "one", &b"E\xc4\xd6\xdc\xdfK\xf6lnfirstgel\xf6scht\n"[..]).await?;
-    acme.until("waybill row find Köln", "gelöscht").await.map(drop)
+    acme.until("waybill row find Köln", "gelöscht").await?;
+    answer(&acme, "two", "\u{feff}EÄÖUlm firstvoll\n").await?;
+    acme.until("waybill row find Ulm", "voll").await.map(drop)
 }

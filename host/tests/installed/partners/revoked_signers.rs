@@ -45,7 +45,7 @@ async fn an_approved_set_needs_a_new_approval() -> anyhow::Result<()> {
     let (acme, _host) = with_approved_set().await?;
     revoke_bob(&acme, true).await?;
     acme.ok("waybill partner resume acme --reason done");
-    acme.tells("second", UNTRUSTED).await?.says(0, &["job approve"]);
+    acme.tells("second", UNTRUSTED).await?.says(0, &["job approve", "approval by rosa no longer counts"]);
     acme.run("waybill status").says(4, &["second"]);
     assert_eq!(["second-1", "second-2"].map(|name| acme.publishes(name)), [0, 0]);
 

@@ -115,19 +115,14 @@ impl AnswerTerms {
         options
     }
 
+    /// The encoding that is set, or else the reader's default. A reader of the bundle's own has no default, because it
+    /// may read a binary format.
     pub fn encoding(&self) -> Option<&'static Encoding> {
-        Encoding::for_label(self.encoding?.as_bytes())
-    }
-
-    /// The encodings to try if none is set. A reader of the bundle's own has none, because it may read a binary format.
-    pub fn default_encodings(&self) -> &'static [&'static Encoding] {
-        static STRICT: [&Encoding; 1] = [UTF_8];
-        static LENIENT: [&Encoding; 2] = [UTF_8, WINDOWS_1252];
-        match self.reader.builtin().map(|builtin| builtin.name) {
-            None => &[],
+        match (self.encoding, self.reader.builtin().map(|builtin| builtin.name)) {
+            (Some(name), _) => Encoding::for_label(name.as_bytes()),
             // These formats have their ids in ASCII, and an accent in someone's name must not hide a returned payment.
-            Some("pain002" | "camt054" | "nacha" | "x12") => &LENIENT,
-            Some(_) => &STRICT,
+            (None, Some("pain002" | "camt054" | "nacha" | "x12")) => Some(WINDOWS_1252),
+            (None, builtin) => builtin.map(|_| UTF_8),
         }
     }
 
