@@ -481,6 +481,7 @@ fn the_help_of_test_shows_every_key_of_a_case() -> anyhow::Result<()> {
     let help = String::from_utf8(bundle.test(&["--help"])?.stdout)?;
     let shown: Vec<_> =
         help.lines().filter_map(|line| line.trim_start_matches([' ', '[']).split([' ', '.', ']']).next()).collect();
-    assert_eq!(keys.into_iter().filter(|key| !shown.contains(key)).collect::<Vec<_>>(), [""; 0]);
+    // That key is accepted, but has no effect.
+    assert_eq!(keys.into_iter().filter(|key| !shown.contains(key)).collect::<Vec<_>>(), ["require_every_row"]);
     Ok(())
 }

@@ -75,6 +75,7 @@ async fn a_job_needs_the_parameters_of_its_query_unless_the_builder_may_supply_t
     let acme = SftpPartner::new(&[KEEPS]).await?;
     acme.set_query("SELECT :city AS city, 1 / :parts::integer AS share, :period_end AS until");
     acme.rule("acme", "scope = ['city', 'parts', 'period_end', 'unused']");
+    acme.allow_uploads("acme");
     acme.ok(
         "waybill partner add own --to . --from-env DB --sql 'SELECT :tenant, :city' --finished-files --no-check; echo finished >file",
     );
