@@ -82,8 +82,9 @@ pub struct AcknowledgeFindings {
     pub check: String,
     /// Only the findings that contain this text.
     pub matching: Option<String>,
-    /// How long to snooze. Most checks allow at most a year. 0 cancels a snooze.
-    pub expires_in_seconds: u32,
+    /// How long to snooze. Most checks allow at most a year, and the others accept their findings permanently if this is
+    /// absent. 0 cancels a snooze.
+    pub expires_in_seconds: Option<u32>,
     pub reason: Words,
 }
 
@@ -103,21 +104,21 @@ impl Operation for AcknowledgeFindings {
         let request = Acknowledging {
             check: &self.check,
             matching: self.matching.as_deref(),
-            time: Duration::from_secs(self.expires_in_seconds.into()),
+            time: self.expires_in_seconds.map(|seconds| Duration::from_secs(seconds.into())),
             person: &context.caller.name,
             reason: &self.reason.0,
         };
         let diagnoses = Examination::read(&context.pool).await?.diagnoses();
         let findings = acknowledge(&context.pool, &diagnoses, &request).await?;
         let which = counted(findings.len() as u64, "finding");
-        let (outcome, sentence) = if request.time.is_zero() {
-            ("Withdrawn", format!("The snooze of {which} is canceled."))
-        } else {
-            let until = store::Timestamp(store::clock(&context.pool).await? + request.time);
-            (
-                "Acknowledged",
-                format!("You snoozed {which} until {until}. New findings of this check are still reported."),
-            )
+        let later = "New findings of this check are still reported.";
+        let (outcome, sentence) = match request.time {
+            Some(Duration::ZERO) => ("Withdrawn", format!("The snooze of {which} is canceled.")),
+            Some(time) => {
+                let until = store::Timestamp(store::clock(&context.pool).await? + time);
+                ("Acknowledged", format!("You snoozed {which} until {until}. {later}"))
+            }
+            None => ("Acknowledged", format!("You accepted {which} permanently. {later}")),
         };
         Ok(Done::new(outcome, sentence, AcknowledgedFindings { findings }))
     }

@@ -77,6 +77,7 @@ fn form_without_job(about: About<'_>) -> Option<Form> {
                 .means("Silence alerts and notifications for the current findings. New findings are still reported.")
                 .with(html! { label { "For" select name="expires_in_seconds" {
                     @for (days, words) in [(1, "a day"), (7, "a week"), (30, "30 days")] { option value=(days * 86_400) { (words) } }
+                    (super::health::permanently(check))
                 } } })
                 .reason(),
         ),

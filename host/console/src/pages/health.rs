@@ -5,6 +5,7 @@ use serde_json::json;
 use waybill_api::requests::installation::AcknowledgeFindings;
 use waybill_api::requests::notifications::TestChannel;
 use waybill_operations::doctor::Diagnosis;
+use waybill_rules::attention::AttentionKind;
 
 use crate::visit::Visit;
 use crate::widgets::card;
@@ -32,7 +33,7 @@ pub(super) fn findings(visit: &Visit<'_>, checks: &[Diagnosis]) -> Html {
             @for check in checks.iter().filter(|check| !check.acknowledged.is_empty()) { li {
                 span.badge.idle { (name(check)) }
                 div { @for one in &check.acknowledged {
-                    p { (prose(visit, &one.finding)) } small { (one.by) " snoozed this until " (time(visit, one.until)) ": " (one.reason) }
+                    p { (prose(visit, &one.finding)) } small { (one.by) @if let Some(end) = one.end() { " snoozed this until " (time(visit, end)) } @else { " accepted this permanently" } ": " (one.reason) }
                 } }
                 (Form::new::<AcknowledgeFindings>("End snooze", json!({ "check": check.check, "expires_in_seconds": 0 }))
                     .means("These findings will raise alerts again.").reason().button(visit))
@@ -46,8 +47,13 @@ fn acknowledge(check: &Diagnosis) -> Form {
     let times = [("4 hours", 4), ("a day", 24), ("a week", 7 * 24), ("30 days", 30 * 24), ("a year", 365 * 24)];
     Form::new::<AcknowledgeFindings>("Snooze", json!({ "check": check.check }))
         .means("Silence alerts and notifications for the current findings. New findings are still reported.")
-        .with(html! { label { "For" select name="expires_in_seconds" { @for (name, hours) in times { option value=(hours * 3600) selected[hours == 24] { (name) } } } } })
+        .with(html! { label { "For" select name="expires_in_seconds" { @for (name, hours) in times { option value=(hours * 3600) selected[hours == 24] { (name) } } (permanently(&check.check)) } } })
         .reason()
+}
+
+/// The option of a snooze without an end, if the check allows one.
+pub(super) fn permanently(check: &AttentionKind) -> Html {
+    html! { @if check.can_be_accepted() { option value="" { "all time" } } }
 }
 
 pub(super) fn channels(visit: &Visit<'_>, names: &[String]) -> Html {

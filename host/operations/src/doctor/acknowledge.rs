@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use waybill_rules::attention::{AttentionKind, Snooze};
+use waybill_rules::attention::AttentionKind;
 use waybill_store::Pool;
 use waybill_store::owed::findings;
 
@@ -10,14 +10,17 @@ use super::diagnosis::Diagnosis;
 use crate::error::OperationError;
 use crate::message::Message;
 
+/// How long a permanent snooze is stored as lasting.
+const PERMANENTLY: Duration = Duration::from_hours(2000 * 366 * 24);
+
 /// Which findings are acknowledged, by whom and for how long.
 #[derive(Debug)]
 pub struct Acknowledging<'a> {
     pub check: &'a str,
     /// Only the findings that contain this text, or have it as their identity.
     pub matching: Option<&'a str>,
-    /// A duration of zero cancels the snooze.
-    pub time: Duration,
+    /// A duration of zero cancels the snooze, and `None` makes it permanent.
+    pub time: Option<Duration>,
     pub person: &'a str,
     pub reason: &'a str,
 }
@@ -29,11 +32,6 @@ pub async fn acknowledge(
     request: &Acknowledging<'_>,
 ) -> Result<Vec<String>, OperationError> {
     let check = AttentionKind::from(request.check.to_owned());
-    let (years, in_words) =
-        if check.treatment().snooze == Snooze::Permanent { (100, "100 years") } else { (1, "a year") };
-    if request.time > Duration::from_hours(years * 366 * 24) {
-        return Err(OperationError::invalid(format!("this finding can be snoozed for at most {in_words}")));
-    }
     let Some(diagnosis) = diagnoses.iter().find(|one| one.check == check) else {
         let text =
             format!("there is no check {:?}; `waybill doctor` names the check above each finding", request.check);
@@ -42,6 +40,10 @@ pub async fn acknowledge(
     if !check.can_be_snoozed() {
         let text = "Findings about files cannot be snoozed. See `waybill job explain` for what to do about each file.";
         return Err(OperationError::conflict("DismissInstead", Message::new(text)));
+    }
+    let time = request.time.unwrap_or(PERMANENTLY);
+    if !check.can_be_accepted() && time > Duration::from_hours(366 * 24) {
+        return Err(OperationError::invalid("say how long to snooze this finding; the limit is a year"));
     }
     let all = diagnosis.findings.iter().chain(diagnosis.acknowledged.iter().map(|one| &one.finding));
     let text = request.matching.unwrap_or_default();
@@ -52,6 +54,6 @@ pub async fn acknowledge(
         return Err(OperationError::conflict("NothingFound", Message::new(text)));
     }
     let subjects: Vec<_> = chosen.iter().map(|finding| diagnosis.identity(finding)).collect();
-    findings::acknowledge(pool, &check, &subjects, request.time, request.person, request.reason).await?;
+    findings::acknowledge(pool, &check, &subjects, time, request.person, request.reason).await?;
     Ok(chosen)
 }

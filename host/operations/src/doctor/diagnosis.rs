@@ -42,6 +42,13 @@ pub struct AcknowledgedFinding {
     pub reason: String,
 }
 
+impl AcknowledgedFinding {
+    /// When the snooze ends. `None` if it is permanent.
+    pub fn end(&self) -> Option<Timestamp> {
+        Some(self.until).filter(|until| until.0.year() < 4000)
+    }
+}
+
 impl Diagnosis {
     /// True if its findings end in a colon and a figure, which changes while the finding lasts.
     const fn has_figure(&self) -> bool {

@@ -243,7 +243,7 @@ fn of_concern(kind: &AttentionKind) -> Option<Texts> {
             advice: "No later run sends the rows that such a transaction adds to these periods. Once it has ended, run \
                      `waybill partner balance DESTINATION` if the query has a `row_key`. Otherwise compare the file with \
                      your database, and give the partner any missing rows. Then run `waybill doctor snooze \
-                     period_may_lack_rows --for 100y --reason WORDS`.",
+                     period_may_lack_rows --reason WORDS`.",
         },
         AttentionKind::BalanceFailed => Texts {
             badge: "Not balanced",
@@ -251,7 +251,7 @@ fn of_concern(kind: &AttentionKind) -> Option<Texts> {
             meaning: "Missed rows may go unnoticed until a balance check succeeds.",
             advice: "Run `waybill partner balance DESTINATION`, which gives the cause or lists the changed rows. To accept \
                      those changes, or a balance that cannot finish, run `waybill doctor snooze balance_failed \
-                     --matching TEXT --for 100y --reason WORDS`. Further changes are still reported.",
+                     --matching TEXT --reason WORDS`. Further changes are still reported.",
         },
         AttentionKind::StandingOrderHeld => Texts {
             badge: "Retries paused",

@@ -57,7 +57,7 @@ impl BalancedRows {
         format!(
             "{older}Use `waybill row resend` only for a new row under an old key, because the partner gets its full \
              amount. Settle other differences with the partner, then accept them with `waybill doctor snooze \
-             balance_failed --matching {}/changed_rows --for 100y --reason WORDS`. Later changes are still reported.",
+             balance_failed --matching {}/changed_rows --reason WORDS`. Later changes are still reported.",
             self.destination
         )
     }

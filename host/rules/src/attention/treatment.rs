@@ -155,6 +155,11 @@ impl AttentionKind {
         !matches!(self.treatment().snooze, Snooze::Refused)
     }
 
+    /// True if it can be snoozed without an end.
+    pub const fn can_be_accepted(&self) -> bool {
+        matches!(self.treatment().snooze, Snooze::Permanent)
+    }
+
     /// True if it turns the status red and fails the doctor. That is so exactly if it is announced.
     pub const fn is_serious(&self) -> bool {
         !matches!(self.treatment().announcement, Announcement::Never)

@@ -20,7 +20,7 @@ pub(in crate::cli) struct Doctor {
 
 #[derive(Debug, clap::Subcommand)]
 enum DoctorCommand {
-    /// Temporarily silence alerts and notifications for a check's current findings.
+    /// Silence alerts and notifications for a check's current findings.
     #[command(
         name = "snooze",
         after_help = "Example:\n  waybill doctor snooze database_settings --for 90d --reason 'our provider turns \
@@ -30,8 +30,8 @@ about files (use `waybill job give-up` for those)."
     Acknowledge {
         /// The check's name, which the doctor prints above its findings.
         check: String,
-        /// For how long, such as 4h or 30d. Most checks allow at most a year. It is required, except with --withdraw.
-        #[arg(long = "for", value_name = "DURATION", value_parser = duration, required_unless_present = "withdraw")]
+        /// For how long, such as 4h or 30d. Most checks need this, and allow at most a year. Without it, the others are accepted permanently.
+        #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
         time: Option<Duration>,
         /// End the snooze, so that the findings raise alerts again.
         #[arg(long, conflicts_with = "time")]
@@ -49,10 +49,11 @@ about files (use `waybill job give-up` for those)."
 
 impl Doctor {
     pub async fn run(self, backend: &Backend, output: Output) -> anyhow::Result<Ended> {
-        let Some(DoctorCommand::Acknowledge { check, time, matching, reason, by, .. }) = self.command else {
+        let Some(DoctorCommand::Acknowledge { check, time, withdraw, matching, reason, by }) = self.command else {
             return diagnose(backend, output).await;
         };
-        let expires_in_seconds = u32::try_from(time.unwrap_or_default().as_secs()).unwrap_or(u32::MAX);
+        let expires_in_seconds =
+            time.map(|time| u32::try_from(time.as_secs()).unwrap_or(u32::MAX)).or(withdraw.then_some(0));
         let request = AcknowledgeFindings { check, matching, expires_in_seconds, reason: Words(reason) };
         let done = backend.ask(&Tenant::NONE, Some(&by), request).await?;
         output.done(&done, &format!("\n  {}", done.about.findings.join("\n  ")))
@@ -68,10 +69,9 @@ async fn diagnose(backend: &Backend, output: Output) -> anyhow::Result<Ended> {
     }
     for check in &report.checks {
         for one in &check.acknowledged {
-            text += &format!(
-                "ACKNOWLEDGED {}\n  {}\n  by {}, until {}: {}\n\n",
-                check.check, one.finding, one.by, one.until, one.reason
-            );
+            let end = one.end().map_or_else(|| "permanently".to_owned(), |end| format!("until {end}"));
+            text +=
+                &format!("ACKNOWLEDGED {}\n  {}\n  by {}, {end}: {}\n\n", check.check, one.finding, one.by, one.reason);
         }
     }
     if report.checks.iter().any(|check| check.serious && !check.findings.is_empty() && check.check.can_be_snoozed()) {

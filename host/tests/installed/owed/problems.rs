@@ -98,6 +98,7 @@ async fn an_acknowledged_finding_is_silenced_for_the_given_time_and_hides_no_oth
     snooze("undelivered --for 1h").refuses(4, "DismissInstead").says(4, &["waybill job explain"]);
     snooze("mistyped --for 1h").says(3, &[]);
     snooze("database_settings --for 2years").says(2, &["a year"]);
+    snooze("database_settings").says(2, &["how long"]);
     snooze("database_settings --withdraw --matching fsync").says(0, &[]);
     api_host.run("waybill doctor").says(4, &["PROBLEM database_settings\n  fsync"]);
     snooze("database_settings --for 1s").says(0, &[]);

@@ -128,7 +128,7 @@ async fn a_period_is_built_and_reported_if_a_transaction_outlasts_five_minutes()
     let purged = "SELECT 'purged', delivery_key FROM export_jobs WHERE purged_at IS NOT NULL";
     acme.until(&format!("{purge}; psql $DB -Atc \"{purged}\""), "purged|a").await?;
     acme.run("waybill status").says(4, &["May lack rows", "from its period"]);
-    acme.ok("waybill doctor snooze period_may_lack_rows --for 100y --reason 'sent by hand'; waybill status");
+    acme.ok("waybill doctor snooze period_may_lack_rows --reason 'sent by hand'; waybill status");
     Ok(())
 }
 

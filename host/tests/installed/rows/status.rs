@@ -166,7 +166,8 @@ async fn prb_02_a_changed_amount_needs_attention_even_when_its_row_is_older_than
     let _host = after(&acme, host, "40 days").await?;
     acme.run("waybill partner balance acme").says(0, &["0 delivered", "--back"]);
     acme.run("waybill status").says(4, &["Not balanced: acme, changed rows"]);
-    acme.ok("waybill doctor snooze balance_failed --for 100y --reason 'it was only corrected'");
+    acme.ok("waybill doctor snooze balance_failed --reason 'it was only corrected'");
+    assert!(acme.run("waybill doctor").stdout.contains("by rosa, permanently"));
     acme.until("waybill status", GREEN).await.map(drop)
 }
 
