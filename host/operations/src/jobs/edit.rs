@@ -11,10 +11,10 @@ use waybill_store::{self as store, Edit, Pool, TermsEdit, Write};
 
 use super::read::{find, not_found};
 use crate::action::{Action, JobRef};
-use crate::destinations;
 use crate::error::OperationError;
 use crate::job_parameters::require_parameters;
 use crate::message::Message;
+use crate::{destinations, words};
 
 /// A field that is absent keeps its value.
 #[derive(Debug)]
@@ -69,6 +69,16 @@ pub async fn edit(pool: &Pool, target: JobRef, request: EditRequest) -> Result<(
         let text =
             "The job cannot be changed, because its files are already built. If they must not be sent, cancel it: ";
         return Err(OperationError::conflict("NotChanged", Message::new(text).action(Action::Cancel(target))));
+    }
+    if let (Some(StartTime::NotBefore(start)), Some(latest)) = (request.start, conditions.not_after)
+        && start >= latest
+    {
+        let text = format!(
+            "The job must be sent by {} (its `not_after`), so it would expire before that start time; nothing was \
+             changed. Choose an earlier time, or cancel the job and create another.",
+            words::at(latest)
+        );
+        return Err(OperationError::conflict("NotChanged", Message::new(text)));
     }
     if (destination != job.destination || PERIOD.iter().any(|bound| terms.scope.get(bound) != job.scope.get(bound)))
         && store::scheduled_jobs::is_scheduled(pool, job.id).await?
