@@ -121,7 +121,7 @@ const ACTS: &[Act] = &[
         "request_look",
         &[Stage::Completed, Stage::Failed, Stage::Unknown, Stage::Unfenced],
         false,
-        |actors, tenant, of| store::request_look(
+        |actors, tenant, of| !store::request_look(
             &actors.corrector,
             TenantId(tenant),
             JobId(of.job),
@@ -129,6 +129,7 @@ const ACTS: &[Act] = &[
             "rosa"
         )
         .await?
+        .is_empty()
     ),
     act!("correct to completed", &[Stage::Failed], false, |actors, tenant, of| {
         let correction = store::Correction { tenant, ..actors.correction(of, CorrectedOutcome::ToCompleted) };
@@ -332,7 +333,8 @@ async fn rec_02_a_check_can_be_requested_only_if_something_was_sent_and_no_check
     let (sent, never) = (actors.unknown(true).await?, actors.silent(TakeOverKind::Exhaust).await?);
     assert!(actors.take_over(TakeOverKind::Exhaust, never, "run-1").await?.is_written());
     let request = async |tenant, of: Attempt| {
-        store::request_look(&actors.corrector, tenant, JobId(of.job), AttemptId(of.attempt), "rosa").await
+        let due = store::request_look(&actors.corrector, tenant, JobId(of.job), AttemptId(of.attempt), "rosa").await;
+        due.map(|jobs| jobs == [of.job])
     };
     let claim = async |lease| store::claim_look(&actors.reconciler, "reconciler-1", &[actors.destination], lease).await;
     let before = everything(&actors).await?;

@@ -258,7 +258,7 @@ async fn rec_02_a_requested_check_of_a_delivered_file_adds_evidence_and_leaves_t
         if collected {
             scenario.server.collect(&scenario.name());
         }
-        assert!(
+        assert_eq!(
             store::request_look(
                 &corrector,
                 TenantId(job.tenant),
@@ -266,7 +266,8 @@ async fn rec_02_a_requested_check_of_a_delivered_file_adds_evidence_and_leaves_t
                 AttemptId(job.attempt.context("no attempt")?),
                 "rosa"
             )
-            .await?
+            .await?,
+            [job.id]
         );
         assert_eq!(scenario.host.reconciler().await?.run_once().await?, [LookResult::Quiet], "{found}");
         let evidence = scenario.evidence().await?;

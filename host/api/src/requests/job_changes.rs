@@ -266,9 +266,9 @@ pub(super) fn cancel_request(context: &Context, id: Uuid, reason: Option<String>
     }
 }
 
-/// Check the partner's server for a job's file now.
+/// Check the partner's server now for a job's file, or for all files of its set or run.
 ///
-/// Nothing is sent. The job's events show the result once `looking` is false. For a job that is blocked by recovery
+/// Nothing is sent. The events of each file's job show the result once `looking` is false. For a job that is blocked by recovery
 /// mode, search its destination instead.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -280,6 +280,11 @@ pub struct RequestLook {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct DueLook {
     pub job: Uuid,
+    /// The jobs whose files will be checked.
+    #[serde(default)]
+    pub files: Vec<Uuid>,
+    /// The events since this time are the result.
+    pub requested_at: Timestamp,
 }
 
 impl Operation for RequestLook {
@@ -288,7 +293,12 @@ impl Operation for RequestLook {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let job = context.job(&self.job).await?;
-        jobs::request_look(&context.pool, job, &context.by()).await?;
-        Ok(Done::new("Due", "The next available host will check the partner's server.", DueLook { job: job.id }))
+        let requested_at = Timestamp(store::clock(&context.pool).await?);
+        let files = jobs::request_look(&context.pool, job, &context.by()).await?;
+        Ok(Done::new(
+            "Due",
+            "The next available host will check the partner's server.",
+            DueLook { job: job.id, files, requested_at },
+        ))
     }
 }

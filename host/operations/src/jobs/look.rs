@@ -1,7 +1,8 @@
-//! Requests a check of the partner's server for a job's file (a "look").
+//! Requests a check of the partner's server for a job's file (a "look"), or for all files of its set or run.
 //!
 //! This only makes the check due. A running host carries it out.
 
+use uuid::Uuid;
 use waybill_rules::ids::{AttemptId, JobId, TenantId};
 use waybill_rules::job::status::Status;
 use waybill_store::{self as store, ComingLook, Pool};
@@ -12,7 +13,8 @@ use crate::error::OperationError;
 use crate::message::Message;
 use crate::{explain, words};
 
-pub async fn request_look(pool: &Pool, job: JobRef, by: &str) -> Result<(), OperationError> {
+/// Returns the jobs whose files will be checked.
+pub async fn request_look(pool: &Pool, job: JobRef, by: &str) -> Result<Vec<Uuid>, OperationError> {
     let before = record(pool, job).await?;
     super::read::require_history(pool, &before.job).await?;
     if before.held || before.key_in_doubt() {
@@ -21,7 +23,8 @@ pub async fn request_look(pool: &Pool, job: JobRef, by: &str) -> Result<(), Oper
             Message::new(before.status()).see(Action::Explain(job)),
         ));
     }
-    if before.later_looks().is_some() && store::halted_destinations(pool).await?.contains(&before.job.destination) {
+    let has_files = before.later_looks().is_some() || before.has_files_beneath();
+    if has_files && store::halted_destinations(pool).await?.contains(&before.job.destination) {
         let text = "Its destination is disabled or needs attention, so no host contacts that server.";
         return Err(OperationError::conflict(
             "DestinationHalted",
@@ -38,8 +41,8 @@ pub async fn request_look(pool: &Pool, job: JobRef, by: &str) -> Result<(), Oper
     )
     .await
     {
-        Ok(true) => Ok(()),
-        Ok(false) => Err(refusal(&record(pool, job).await?)),
+        Ok(due) if due.is_empty() => Err(refusal(&record(pool, job).await?)),
+        Ok(due) => Ok(due),
         Err(error) => Err(OperationError::of_write(error, Action::Explain(job))),
     }
 }
@@ -58,6 +61,10 @@ fn refusal(now: &explain::Record) -> OperationError {
                 "Moved",
                 Message::new("The job changed in the meantime; nothing was changed. Try again."),
             );
+        }
+        (None, _) if now.conditions.pieces.as_ref().is_some_and(|pieces| pieces.has_begun) => {
+            let text = "Its pieces are being sent or checked right now. What Waybill finds appears in: ";
+            return OperationError::try_again("UnderWay", Message::new(text).action(explain));
         }
         (None, Status::Queued | Status::Running) => {
             ("NothingSent", format!("The job is {state}: nothing has been sent, so there is nothing to look for."))

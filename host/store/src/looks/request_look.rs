@@ -1,6 +1,7 @@
 //! Records a person's request to check the partner's server (a "look"). This only makes the check due. A reconciler
 //! carries it out.
 
+use uuid::Uuid;
 use waybill_rules::ids::{AttemptId, JobId, TenantId};
 
 use crate::database::error::StoreError;
@@ -9,20 +10,20 @@ use crate::database::pools::Pool;
 /// Makes a check for an attempt due at once, even if its checks had ended, and records who asked. The pool must use the
 /// database role `waybill_corrector`.
 ///
-/// Returns false, and writes nothing, if nothing was sent, the job has not ended, or a check is in progress. Repeating
-/// the call after a lost reply is safe.
+/// For the job of a set or run, this covers all its files. Returns the jobs whose checks are now due. It leaves out a job
+/// that has sent nothing, has not ended, or is being checked. Repeating the call after a lost reply is safe.
 pub async fn request_look(
     pool: &Pool,
     TenantId(tenant): TenantId,
     JobId(job): JobId,
     AttemptId(attempt): AttemptId,
     requested_by: &str,
-) -> Result<bool, StoreError> {
+) -> Result<Vec<Uuid>, StoreError> {
     const ACT: &str = "request_look";
     let mut connection = pool.acquire(ACT).await?;
     let requested = sqlx::query_file!("src/looks/request_look.sql", tenant, job, attempt, requested_by)
-        .fetch_optional(&mut *connection)
+        .fetch_all(&mut *connection)
         .await
         .map_err(|error| StoreError::sort(ACT, error))?;
-    Ok(requested.is_some())
+    Ok(requested.into_iter().map(|row| row.job_id).collect())
 }

@@ -1,11 +1,14 @@
 -- store::request_look
--- Makes a check of the partner's server (`looks`) due at once. $1 tenant, $2 job, $3 attempt, $4 the person who asks.
-WITH ended AS (
+-- Makes a check of the partner's server (`looks`) due at once, also for the members of the job's set and the pieces of
+-- its run. $1 tenant, $2 job, $3 attempt, $4 the person who asks.
+WITH original AS (SELECT coalesce(replaces_job_id, id) AS id FROM export_jobs WHERE tenant_id = $1 AND id = $2),
+ended AS (
     SELECT id, attempt_id
     FROM export_jobs
     WHERE tenant_id = $1
-      AND id = $2
-      AND attempt_id = $3
+      AND (
+          (id = $2 AND attempt_id = $3)
+          OR ((member_of = (TABLE original) OR piece_of = (TABLE original)) AND purged_at IS NULL))
       AND status IN ('OutcomeUnknown', 'Completed', 'Failed')
       -- Without an authorization nothing was sent, so there is nothing to check.
       AND delivery_authorized_at IS NOT NULL),
