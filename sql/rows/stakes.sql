@@ -223,16 +223,22 @@ BEGIN
     found AS (
         -- This joins the rows with their amounts by grouping a union. An amount comes from the delivery's latest batch
         -- in each ledger, or else from the owed row.
-        SELECT joined.kind, record_id, key, coalesce(joined.amount, owed_row.amount) AS amount,
+        SELECT counted.kind, record_id, key, coalesce(joined.amount, owed_row.amount) AS amount,
                coalesce(joined.currency, owed_row.currency) AS currency
         FROM (
             SELECT key, max(half.kind) AS kind, max(record_id) AS record_id, max(amount) AS amount,
-                   max(half.currency) AS currency
+                   max(half.currency) AS currency, bool_or(is_marked) AS is_marked
             FROM (
-                SELECT key, unsent.kind, record_id, NULL AS amount, NULL AS currency
+                SELECT key, unsent.kind, record_id, NULL AS amount, NULL AS currency, false AS is_marked
                 FROM unsent
                 UNION ALL
-                SELECT key, NULL, NULL, amount, sent.currency
+                SELECT key, NULL, NULL, NULL::numeric, NULL, true
+                FROM row_entries
+                WHERE batch_id = ANY (ARRAY(SELECT id FROM unnest(batches) WHERE was_passed))
+                  AND released_by IS NOT NULL
+                  AND EXISTS (TABLE unsent)
+                UNION ALL
+                SELECT key, NULL, NULL, amount, sent.currency, false
                 FROM row_amounts AS sent
                 WHERE batch_id = ANY (
                     ARRAY(SELECT max(id) FROM unnest(batches) WHERE rows_taken > 0 GROUP BY record_id)
@@ -247,7 +253,10 @@ BEGIN
             WHERE joined.amount IS NULL AND one.key = joined.key
             LIMIT 1
         ) AS owed_row ON true
-        WHERE joined.kind IS NOT NULL
+        CROSS JOIN LATERAL (
+            VALUES (joined.kind), (CASE WHEN is_marked AND joined.kind IN ('due', 'carried') THEN 'retried' END)
+        ) AS counted (kind)
+        WHERE joined.kind IS NOT NULL AND counted.kind IS NOT NULL
         UNION ALL
         SELECT 'unconfirmed', (SELECT record_id FROM row_batches WHERE id = entry.batch_id), entry.key, amount,
                sent.currency
@@ -290,8 +299,9 @@ COMMENT ON FUNCTION rows_at_stake IS
     'Counts and sums the rows that a decision about a job''s file affects, by kind, query and currency. The kind '
     'refused has the refused rows that are not written off, and is_refused_whole says that the partner has refused the '
     'whole file. with_unsent adds rows of the job''s delivery: due, held (on hold), stuck (need a person for another '
-    'reason), carried (in a later file) and unconfirmed (in the delivered files of an incomplete set). `digest` is a '
-    'hash of the keys. If `selected` is not null, only those rows count, and `ids` lists them.';
+    'reason), carried (in a later file) and unconfirmed (in the delivered files of an incomplete set). The kind '
+    'retried repeats the due and carried rows that a person has marked to be sent again. `digest` is a hash of the '
+    'keys. If `selected` is not null, only those rows count, and `ids` lists them.';
 GRANT EXECUTE ON FUNCTION rows_at_stake TO waybill_api, waybill_corrector, waybill_reader;
 
 CREATE FUNCTION rows_in_ledgers(destination uuid)

@@ -1,5 +1,6 @@
 """The partners of the check of plans: directories that get rows from one table, and answer when they are told to."""
 
+import json
 import subprocess
 import uuid
 from collections.abc import Iterable
@@ -71,15 +72,22 @@ class Terms:
     has_neighbor: bool = False
 
 
-def waybill(*words: object, ends: tuple[int, ...] = (0,)) -> None:
+def waybill(*words: object, ends: tuple[int, ...] = (0,)) -> str:
     command = [str(word) for word in (WAYBILL, *words)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=False)
     if done.returncode not in ends:
         raise RuntimeError(f"{' '.join(command)} ended with {done.returncode}: {done.stdout}{done.stderr}")
+    return done.stdout
 
 
 def decide(*words: object) -> None:
     waybill(*words, "--reason", "the check of plans")
+
+
+def write_off(job: str) -> None:
+    """Confirms the plan, because it may include retried rows."""
+    give_up = ("job", "give-up", job, "--rows", "written-off")
+    decide(*give_up, "--confirm", json.loads(waybill(*give_up, "--dry-run", "--json"))["plan_code"])
 
 
 def key_file(keys: Iterable[int]) -> Path:

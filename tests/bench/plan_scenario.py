@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 
-from plan_partners import READER, TEMPLATE, WHOLE_FILE, Partner, Terms, decide, key_file, waybill
+from plan_partners import READER, TEMPLATE, WHOLE_FILE, Partner, Terms, decide, key_file, waybill, write_off
 from servers import until
 
 Story = Callable[[Partner], Iterator[str]]
@@ -266,7 +266,7 @@ def changed_minds(partner: Partner) -> Iterator[str]:
     lost = partner.export(partner.size)
     decide("job", "resend", lost, "--build-anew")
     partner.answer(f"status-{lost}.1", {str(key): "ok" if key % 2 else "refused" for key in keys})
-    decide("job", "give-up", lost, "--rows", "written-off")
+    write_off(lost)
 
     yield "a lost file reappears before its rows are sent again"
     partner.add()
@@ -374,7 +374,7 @@ def answers_by_hand(partner: Partner) -> Iterator[str]:
     partner.look_at(third)
 
     yield "a person asks what a new receiver would get"
-    decide("job", "give-up", first, "--rows", "written-off")
+    write_off(first)
     settings = Path("partners", partner.name, "destinations.toml")
     settings.write_text(settings.read_text().replace(str(partner.folder), str(partner.folder / "answers")))
     question = "SELECT why_rows_wait(id) FROM destinations WHERE name = %s"

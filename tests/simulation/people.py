@@ -165,6 +165,8 @@ def post_verb(partner: Destination, path: str, body: dict[str, Any]) -> Any:
     try:
         return partner.post(path, **body)
     except Refused as refusal:
+        if refusal.code == "RowsRetried":
+            return partner.post(path, **body, confirm=partner.post(path, **body, dry_run=True)["plan_code"])
         if refusal.code not in ASKED_BY_REFUSALS:
             raise
         return partner.post(path, **body | ASKED_BY_REFUSALS[refusal.code])

@@ -57,9 +57,9 @@ pub async fn stakes(
             tally.total = None;
         }
     }
-    let [refused, due, held, stuck, carried, unconfirmed] =
-        ["refused", "due", "held", "stuck", "carried", "unconfirmed"].map(|kind| of_kind(&all, kind));
-    Ok(waybill_rules::verbs::Stakes { refused, due, held, stuck, carried, unconfirmed })
+    let [refused, due, held, stuck, carried, retried, unconfirmed] =
+        ["refused", "due", "held", "stuck", "carried", "retried", "unconfirmed"].map(|kind| of_kind(&all, kind));
+    Ok(waybill_rules::verbs::Stakes { refused, due, held, stuck, carried, retried, unconfirmed })
 }
 
 /// The codes with which the partner has refused some rows of a file.

@@ -13,8 +13,8 @@ use waybill_rules::answers::AnswerResult;
 use waybill_rules::attention::AttentionKind;
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::rows::RowsWait;
+use waybill_rules::verbs::{GiveUp, RowsDecision};
 use waybill_store::owed::problems::FileState;
-use waybill_store::rows::decisions::RowsDecision;
 use waybill_store::rows::owed::{self, RowStanding, WhyOwed};
 use waybill_store::rows::records;
 
@@ -279,12 +279,7 @@ impl World {
             origin: String::new(),
             logged_as: String::new(),
         };
-        let request = jobs::GiveUpRequest {
-            rows: Some(RowsDecision::WrittenOff),
-            dry_run: false,
-            role: jobs::GivingUpAs::Operator,
-            cancel,
-        };
-        Ok(Box::pin(jobs::give_up(&self.db.api, job, &request)).await.map(drop)?)
+        let asked = GiveUp { rows: Some(RowsDecision::WrittenOff), ..GiveUp::default() };
+        Ok(Box::pin(jobs::give_up::first_group(&self.db.api, job, asked, Some(&cancel))).await.map(drop)?)
     }
 }

@@ -121,7 +121,7 @@ impl Operation for CorrectJob {
         let pending = jobs::prepare_decision(&context.pool, context.job(&self.job).await?, &request).await?;
         pending.require_possible(self.to)?;
         let mut decision =
-            Decision::of(context, &pending, jobs::correction_consequence(&pending.record.job, corrected)).await?;
+            Decision::of(context, &pending, jobs::correction_consequence(&pending.record, corrected)).await?;
         if self.dry_run {
             return Ok(decision.shown());
         }

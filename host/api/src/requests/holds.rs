@@ -3,9 +3,10 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use waybill_operations::jobs::give_up::{self, GivenUp};
 use waybill_operations::{Action, JobRef, Message, OperationError, jobs};
 use waybill_rules::access::AccessRole;
-use waybill_store::rows::decisions::RowsDecision;
+use waybill_rules::verbs::{self, GivingUpAs, RowsDecision};
 use waybill_store::{self as store};
 
 use super::fields::{Done, Words};
@@ -57,6 +58,9 @@ impl Operation for ApproveJob {
 ///
 /// This cancels its open jobs and closes its problem. An approver can use it to refuse a file that needs approval,
 /// which puts the file's rows on hold.
+///
+/// Unlike `actions/give-up`, it covers only the first of these groups that has any rows: those that the partner has
+/// refused, those that need a person, and those that wait for a later file.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GiveUpJob {
@@ -72,40 +76,48 @@ pub struct GiveUpJob {
 }
 
 impl Operation for GiveUpJob {
-    type Answer = Done<jobs::GivenUp>;
+    type Answer = Done<GivenUp>;
     const ROUTE: Route = Route {
         other_role: Some(AccessRole::Approver),
         ..Route::post("job.give_up", "/jobs/{job}/give-up", AccessRole::Operator)
     };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let cancel = jobs::CancelRequest {
-            id: uuid::Uuid::new_v4(),
-            by: context.by(),
-            reason: Some(self.reason.0),
-            origin: context.caller.origin.clone(),
-            logged_as: context.caller.request_id.clone(),
-        };
-        if self.rows == Some(RowsDecision::AllOwed) {
-            require_role(&ReleaseRows::ROUTE, &context.caller, Some(context.tenant))?;
-        }
-        let request =
-            jobs::GiveUpRequest { rows: self.rows, dry_run: self.dry_run, role: giving_up_as(context), cancel };
-        let (given_up, sentence) =
-            Box::pin(jobs::give_up(&context.pool, context.job(&self.job).await?, &request)).await?;
-        Ok(Done::new(if self.dry_run { "DryRun" } else { "GivenUp" }, sentence, given_up))
+        let (job, asked) = (context.job(&self.job).await?, giving_up(context, self.rows)?);
+        Ok(done(Box::pin(give_up::first_group(&context.pool, job, asked, self.by(context).as_ref())).await?))
     }
 }
 
-/// An admin has every role, and gives up a delivery as an operator does.
-pub(crate) fn giving_up_as(context: &Context) -> jobs::GivingUpAs {
-    if !context.has_role(AccessRole::Operator) {
-        jobs::GivingUpAs::Approver
-    } else if context.has_role(AccessRole::Approver) && !context.has_role(AccessRole::Admin) {
-        jobs::GivingUpAs::Both
-    } else {
-        jobs::GivingUpAs::Operator
+impl GiveUpJob {
+    /// Who gives the delivery up, and why. `None` for a dry run.
+    pub(crate) fn by(&self, context: &Context) -> Option<jobs::CancelRequest> {
+        (!self.dry_run).then(|| jobs::CancelRequest {
+            id: uuid::Uuid::new_v4(),
+            by: context.by(),
+            reason: Some(self.reason.0.clone()),
+            origin: context.caller.origin.clone(),
+            logged_as: context.caller.request_id.clone(),
+        })
     }
+}
+
+pub(crate) fn done((given_up, sentence): (GivenUp, String)) -> Done<GivenUp> {
+    Done::new(if given_up.dry_run { "DryRun" } else { "GivenUp" }, sentence, given_up)
+}
+
+/// What the caller asks for with this decision. An admin has every role, and gives up a delivery as an operator does.
+pub(crate) fn giving_up(context: &Context, rows: Option<RowsDecision>) -> Result<verbs::GiveUp> {
+    if rows == Some(RowsDecision::AllOwed) {
+        require_role(&ReleaseRows::ROUTE, &context.caller, Some(context.tenant))?;
+    }
+    let role = if !context.has_role(AccessRole::Operator) {
+        GivingUpAs::Approver
+    } else if context.has_role(AccessRole::Approver) && !context.has_role(AccessRole::Admin) {
+        GivingUpAs::Both
+    } else {
+        GivingUpAs::Operator
+    };
+    Ok(verbs::GiveUp { rows, role, ..verbs::GiveUp::default() })
 }
 
 /// Unblock the jobs that are waiting behind an undelivered job.
@@ -130,7 +142,7 @@ impl Operation for ReleaseTurn {
             let text = "This applies only to a job that ended without being delivered and is blocking later jobs.";
             return Err(OperationError::conflict("NotBlocking", Message::new(text).see(Action::Explain(job))));
         };
-        let number = jobs::serial_after(serial);
+        let number = give_up::serial_after(serial);
         Ok(Done::new(
             "Released",
             format!("Later jobs can continue, and this one can no longer be retried.{number}"),
@@ -143,7 +155,7 @@ impl Operation for ReleaseTurn {
 async fn released(context: &Context, typed: &str) -> Result<JobRef> {
     let job = jobs::find(&context.pool, context.job(typed).await?).await?;
     jobs::require_not_in_recovery_mode(&context.pool, &job).await?;
-    if let Some(why) = jobs::undecided_rows(&context.pool, &job).await? {
+    if let Some(why) = give_up::undecided_rows(&context.pool, &job).await? {
         return Err(OperationError::conflict("RowsOwed", why));
     }
     Ok(JobRef::from(&job))

@@ -42,7 +42,7 @@ pub(super) struct Execution {
 impl Execution {
     /// Refuses a plan that is not the confirmed one.
     pub fn begin(plan: Plan, confirm: Option<&str>, dry_run: bool) -> Result<Self> {
-        let rows: Vec<_> = plan.steps.iter().map(|step| step.rows.digest).collect();
+        let rows: Vec<_> = plan.steps.iter().map(|step| step.rows.digest).chain([plan.retried.digest]).collect();
         let lines = wording::lines(&plan);
         let plan_code = confirmed_code(&json!([plan.steps, rows, plan.earlier_copies]), confirm, &lines.join("\n"))
             .map_err(|refusal| refusal.with("plan", json!(plan)))?;
@@ -126,12 +126,22 @@ pub(crate) fn confirmed_code(facts: &Value, confirm: Option<&str>, in_words: &st
 
 /// Runs a request as a step of a plan. Unless it is a dry run, the audit has it as if the caller had sent it.
 pub(super) async fn take<O: Operation>(context: &Context, request: O) -> Result<Done<Fields>> {
-    let input: Fields = serde_json::from_value(serde_json::to_value(&request)?)?;
+    let input = serde_json::to_value(&request)?;
+    audited::<O, _>(context, input, Box::pin(request.run(context))).await
+}
+
+/// Carries out a step. Unless it is a dry run, the audit has it as the request `O` with this input, as a recovery expects.
+pub(super) async fn audited<O: Operation, A: Serialize>(
+    context: &Context,
+    input: Value,
+    step: impl Future<Output = Result<A>>,
+) -> Result<Done<Fields>> {
+    let input: Fields = serde_json::from_value(input)?;
     let mut entry = Entry::of(&O::ROUTE, &context.caller, &input);
     entry.request.tenant = Some(context.tenant);
     let is_dry_run = input.get("dry_run") == Some(&Value::Bool(true));
     let begun = if is_dry_run { None } else { Some(entry.record(&context.pool, None).await?) };
-    let result = Box::pin(request.run(context)).await.and_then(|answer| Ok(serde_json::to_value(answer)?));
+    let result = step.await.and_then(|answer| Ok(serde_json::to_value(answer)?));
     if let Some(begun) = begun
         && let Err(error) = audit::finish(&context.pool, begun, outcome_of(&result)).await
     {
@@ -154,9 +164,9 @@ pub(crate) fn reason(given: Option<&Words>, dry_run: bool) -> Result<Words> {
 pub(super) async fn delivery(context: &Context, typed: &str) -> Result<Record> {
     let job = jobs::named(&context.pool, context.tenant, context.destinations(), typed).await?.to_read;
     let record = jobs::record(&context.pool, job).await?;
-    let delivery = record.delivery();
-    if delivery.state == DeliveryState::Delivered && delivery.job != job.id && !record.needs_person() {
-        return jobs::record(&context.pool, JobRef { id: delivery.job, ..job }).await;
+    let deciding = record.delivery().job;
+    if record.recorded_state() == DeliveryState::Delivered && deciding != job.id && !record.needs_person() {
+        return jobs::record(&context.pool, JobRef { id: deciding, ..job }).await;
     }
     Ok(record)
 }

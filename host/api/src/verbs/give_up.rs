@@ -5,19 +5,19 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use uuid::Uuid;
 use waybill_operations::explain::{Reach, Record};
+use waybill_operations::jobs::give_up;
 use waybill_operations::owed::dismiss::OneDismissal;
 use waybill_operations::rows::Selection;
-use waybill_operations::{Message, OperationError, Refusal, RefusalKind, ids, jobs, rows};
+use waybill_operations::{JobRef, Message, OperationError, Refusal, RefusalKind, ids, jobs, rows};
 use waybill_rules::access::AccessRole;
-use waybill_rules::verbs::{self, Effect, Plan, Rows, RowsChoice, Step};
+use waybill_rules::verbs::{self, Delivery, Effect, Plan, Rows, RowsDecision, Step};
 use waybill_store::owed::problems;
-use waybill_store::rows::decisions::RowsDecision;
 
-use super::execution::{self, Execution, Fields, Performed, answer, take};
+use super::execution::{self, Execution, Fields, Performed, answer, audited, take};
 use crate::authorize::require_role;
 use crate::operation::{Context, Operation, Result};
 use crate::requests::fields::{Done, Words};
-use crate::requests::holds::{GiveUpJob, ReleaseTurn, giving_up_as};
+use crate::requests::holds::{self, GiveUpJob, ReleaseTurn, giving_up};
 use crate::requests::owed::DismissJobs;
 use crate::requests::rows::MOST_BODY_BYTES;
 use crate::route::Route;
@@ -29,6 +29,7 @@ const ONLY_THESE_VALUES: &str = "This covers only the values that were in the fi
 ///
 /// Giving up one file of an incomplete set gives up the set. An approver can use this to refuse a file that needs
 /// approval, which puts its rows on hold and leaves the delivery owed. One request handles up to 500 pieces.
+/// A write-off covers all rows that the partner lacks. If some were retried, it needs `confirm`.
 /// With a selection of rows, only those are written off, and the rest of the delivery stays as it is.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -72,7 +73,7 @@ impl Operation for GiveUp {
         let record = match execution::delivery(context, &self.job).await {
             Err(error @ OperationError::Refused(Refusal { kind: RefusalKind::NotFound, .. })) => {
                 let plan = self.of_expected_file(context).await?.ok_or(error)?;
-                return Ok(self.carry_out(context, plan).await?.finish());
+                return Ok(self.carry_out(context, None, plan).await?.finish());
             }
             found => found?,
         };
@@ -84,9 +85,15 @@ impl Operation for GiveUp {
             self.row_ids.as_deref(),
         )
         .await?;
-        let Some(selection) = selection else { return Box::pin(self.of_delivery(context, record)).await };
+        let Some(selection) = selection else {
+            let record = give_up::subject(&context.pool, record, self.rows.is_none()).await?;
+            let facts = Box::pin(record.facts(&context.pool, Reach::OpenPieces)).await?;
+            return Box::pin(self.of_delivery(context, &record, &facts)).await;
+        };
         let Some(mut execution) = Box::pin(self.write_off(context, &record, &selection)).await? else {
-            return Box::pin(Self { rows: Some(RowsDecision::WrittenOff), ..self }.of_delivery(context, record)).await;
+            let facts = Box::pin(record.facts(&context.pool, Reach::OwnFiles)).await?.first_group();
+            let request = Self { rows: Some(RowsDecision::WrittenOff), ..self };
+            return Box::pin(request.of_delivery(context, &record, &facts)).await;
         };
         execution.lines.extend(record.sends_changes().then(|| ONLY_THESE_VALUES.to_owned()));
         Ok(execution.finish())
@@ -94,27 +101,31 @@ impl Operation for GiveUp {
 }
 
 impl GiveUp {
-    async fn of_delivery(self, context: &Context, found: Record) -> Result<Done<Performed>> {
-        let record = jobs::job_to_give_up(&context.pool, found).await?;
-        let choice = match self.rows {
-            Some(RowsDecision::Owed) => Some(RowsChoice::Owed),
-            Some(RowsDecision::AllOwed) => Some(RowsChoice::AllOwed),
-            Some(RowsDecision::WrittenOff) => Some(RowsChoice::WrittenOff),
-            None if context.has_role(AccessRole::Operator) && !giving_up_as(context).refuses(&record, None) => None,
-            Some(RowsDecision::Held) | None => Some(RowsChoice::Held),
+    async fn of_delivery(self, context: &Context, record: &Record, facts: &Delivery) -> Result<Done<Performed>> {
+        let is_confirmed = self.dry_run || self.confirm.is_some();
+        let request = verbs::GiveUp { anyway: self.anyway, is_confirmed, ..giving_up(context, self.rows)? };
+        let plan = match verbs::give_up(facts, request) {
+            Ok(plan) => plan,
+            Err(why) => return Err(give_up::refusal(&context.pool, why, record, facts).await),
         };
-        let facts = Box::pin(record.facts(&context.pool, Reach::OpenPieces)).await?;
-        let plan = execution::planned(context, &record, verbs::give_up(&facts, choice, self.anyway)).await?;
-        let mut execution = self.carry_out(context, plan).await?;
+        let mut execution = match &plan.steps[..] {
+            // The only step of a run is described with the warnings about its piece.
+            [step] if step.subject != record.job.id => {
+                let piece = jobs::record(&context.pool, JobRef { id: step.subject, ..(&record.job).into() }).await?;
+                let facts = Box::pin(piece.facts(&context.pool, Reach::OwnFiles)).await?;
+                self.carry_out(context, Some((&piece, &facts)), plan).await?
+            }
+            _ => self.carry_out(context, Some((record, facts)), plan).await?,
+        };
         if execution.about.plan.has(Effect::CloseProblem) {
-            execution.lines.push(jobs::unexplained(record.standing()).trim_start().to_owned());
+            execution.lines.push(give_up::unexplained(record.standing()).trim_start().to_owned());
         } else if execution.about.plan.has(Effect::WriteOff) && !self.dry_run {
             execution.lines.push(rows::await_journal(&context.pool).await?.trim_start().to_owned());
         }
         if execution.about.plan.has(Effect::WriteOff) && record.sends_changes() {
             execution.lines.push(ONLY_THESE_VALUES.to_owned());
         }
-        execution.advise_run(&record);
+        execution.advise_run(record);
         Ok(execution.finish())
     }
 
@@ -124,22 +135,36 @@ impl GiveUp {
             waybill_operations::destinations::states(&context.pool, context.tenant, context.destinations()).await?;
         let is_known =
             problems::is_at(&context.pool, subject, &own.iter().map(|one| one.id).collect::<Vec<_>>()).await?;
-        let step =
-            Step { effect: Effect::CloseProblem, subject, name: "The expected file".to_owned(), rows: Rows::default() };
+        let name = "The expected file".to_owned();
+        let step = Step { effect: Effect::CloseProblem, subject, name, rows: Rows::default(), closing: None };
         Ok(is_known.then(|| Plan::of(vec![step])))
     }
 
-    async fn carry_out(&self, context: &Context, plan: Plan) -> Result<Execution> {
+    /// An expected file that has no job has no `delivery`.
+    async fn carry_out(
+        &self,
+        context: &Context,
+        delivery: Option<(&Record, &Delivery)>,
+        plan: Plan,
+    ) -> Result<Execution> {
         let mut execution = Execution::begin(plan, self.confirm.as_deref(), self.dry_run)?;
-        for step in execution.steps().iter().filter(|_| !self.dry_run && !execution.has_one_step()) {
-            self.take(context, step, true).await.map_err(|error| execution.interrupted(step, error))?;
-        }
+        let (reason, dry_run) = (execution::reason(self.reason.as_ref(), self.dry_run)?, self.dry_run);
         for step in execution.steps() {
-            let sentence = execution.note(&step, self.take(context, &step, self.dry_run).await)?;
+            let done = if let Some((delivery, closing)) = delivery.zip(step.closing.as_ref()) {
+                let request =
+                    GiveUpJob { job: step.subject.to_string(), rows: self.rows, reason: reason.clone(), dry_run };
+                let by = request.by(context);
+                let writing = give_up::take(&context.pool, delivery, (&step, closing), by.as_ref());
+                let writing = Box::pin(async { writing.await.map(holds::done) });
+                audited::<GiveUpJob, _>(context, serde_json::to_value(&request)?, writing).await
+            } else {
+                Self::leave_as_it_is(context, &step, reason.clone(), dry_run).await
+            };
+            let sentence = execution.note(&step, done)?;
             if step.effect == Effect::LetOthersPass {
                 execution.lines.push(sentence);
             } else if execution.has_one_step() && !sentence.is_empty() {
-                // The request's sentence repeats the plan's first line and adds warnings, so it replaces that line.
+                // The step's sentence repeats the plan's first line and adds warnings, so it replaces that line.
                 execution.lines.splice(..1, [sentence]);
                 execution.has_heading = true;
             }
@@ -147,11 +172,9 @@ impl GiveUp {
         Ok(execution)
     }
 
-    async fn take(&self, context: &Context, step: &Step, dry_run: bool) -> Result<Done<Fields>> {
-        let (job, reason) = (step.subject.to_string(), execution::reason(self.reason.as_ref(), self.dry_run)?);
-        if !matches!(step.effect, Effect::CloseProblem | Effect::LetOthersPass) {
-            return take(context, GiveUpJob { job, rows: self.rows, reason, dry_run }).await;
-        }
+    /// Closes a problem or unblocks later jobs, which changes neither the job nor its rows.
+    async fn leave_as_it_is(context: &Context, step: &Step, reason: Words, dry_run: bool) -> Result<Done<Fields>> {
+        let job = step.subject.to_string();
         require_role(&DismissJobs::ROUTE, &context.caller, Some(context.tenant))?;
         if dry_run {
             return answer("DryRun", "", json!({ "job": job }));

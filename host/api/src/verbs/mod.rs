@@ -1,7 +1,7 @@
 //! The five verbs: retry, resend, settle, give up and resume.
 //!
-//! Each is one request that reads the facts, makes a plan, and then shows it or carries it out. A step of a plan is one
-//! of the narrower requests, with its own guards and its own entry in the audit.
+//! Each is one request that reads the facts, makes a plan, and then shows it or carries it out. Each step of a plan has
+//! its own entry in the audit, under the name of the narrower request that does the same.
 
 pub(crate) mod execution;
 mod give_up;

@@ -82,8 +82,9 @@ impl Operation for Retry {
         let selected = selection.as_ref().map(Selection::ids);
         let facts = Box::pin(record.facts_of_rows(&context.pool, Reach::TroubledPieces, selected.as_deref())).await?;
         let plan = if selection.is_some() { verbs::retry_rows(&facts) } else { verbs::retry(&facts, self.build_anew) };
-        // That refusal names the job which is under way.
-        if plan == Err(Obstacle::UnderWay) && !facts.is_run {
+        // That refusal names the earlier retry which is under way.
+        let is_being_retried = record.job.replaces.is_some() || record.delivery().job != record.job.id;
+        if plan == Err(Obstacle::UnderWay) && is_being_retried && !facts.is_run {
             self.replacement(record.job.id, true)?.replace(context, true).await?;
         }
         let mut plan = execution::planned(context, &record, plan).await?;

@@ -77,7 +77,9 @@ impl Operation for Settle {
             execution.lines.push(wording::obstacle(verbs::Obstacle::OppositeRecorded).to_owned());
         }
         let owed = &execution.about.plan.sent;
-        let how = if record.keeps_rows_after_failure() {
+        let how = if record.keeps_rows_after_failure() && record.after_loss().is_some() {
+            "They are left out of other files until you give this one up"
+        } else if record.keeps_rows_after_failure() {
             "They are left out of other files until you retry this one or give it up"
         } else {
             "A retry or a later file can include them"
@@ -105,7 +107,7 @@ impl Settle {
         let named = jobs::named(&context.pool, context.tenant, context.destinations(), &self.job).await?;
         let record = jobs::record(&context.pool, named.to_read).await?;
         let delivery = record.delivery();
-        if delivery.state == DeliveryState::Unknown
+        if record.recorded_state() == DeliveryState::Unknown
             && delivery.job != record.job.id
             && record.job.delivery_key == self.job
         {

@@ -4,8 +4,8 @@ use serde_json::json;
 use waybill_operations::explain::{Reach, Record};
 use waybill_operations::rows::{self, Selection};
 use waybill_operations::{Message, OperationError, jobs};
-use waybill_rules::verbs::{self, Delivery, Refusal, Step};
-use waybill_store::rows::decisions::{self, RowsDecision};
+use waybill_rules::verbs::{self, Delivery, Refusal, RowsDecision, Step};
+use waybill_store::rows::decisions;
 
 use super::execution::{self, Execution, Fields, answer};
 use super::give_up::GiveUp;
@@ -36,7 +36,7 @@ impl GiveUp {
         let plan = verbs::write_off_rows(&facts);
         selection.require_covered(pool, &plan, (&record.job).into(), LIMITS).await?;
         if facts.named.refusal == Some(Refusal::WholeFile) && !facts.named.rows.refused.is_empty() {
-            let left = Box::pin(record.facts(pool, Reach::OpenPieces)).await?.at_stake();
+            let left = Box::pin(record.facts(pool, Reach::OpenPieces)).await?.refused();
             if (left.count, left.digest) == (plan.written_off.count, plan.written_off.digest) {
                 return Ok(None);
             }

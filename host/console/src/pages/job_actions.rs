@@ -284,7 +284,7 @@ fn form(page: &Offer<'_>, action: &Action, is_held: bool) -> Option<Form> {
         Action::ReleaseTurn(job) => Form::new::<GiveUp>(GIVE_UP, json!({ "job": job.id, "anyway": true })).reason(),
         Action::GiveUp { job, .. } if shown.awaits_approval && is_approver(page.visit) => Form::new::<GiveUp>("Refuse", json!({ "job": job.id }))
             .means("The file is not sent. Your name and reason go to the operators, and to whoever approves the next version.").reason(),
-        Action::GiveUp { job, has_rows } => super::rows::give_up(job.id, has_rows, shown.set.as_ref().is_some_and(|set| (1..set.files).contains(&set.delivered))),
+        Action::GiveUp { job, has_rows } => super::rows::give_up(job.id, has_rows, shown),
         Action::Retry(job) if shown.pieces.is_some() => Form::new::<Retry>(RETRY, json!({ "job": job.id })).reason().with(rarely_needed(&cannot_upload)),
         Action::Retry(job) => Form::new::<Retry>(RETRY, json!({ "job": job.id })).reason(),
         Action::ReleaseRows { job, .. } | Action::ReleaseRefusedRows { job, .. } => Form::new::<Retry>(&format!("Retry the {} rows", shown.standing.as_ref().map_or("refused", |one| one.refused_or_returned())), json!({ "job": job.id })).reason(),

@@ -8,7 +8,9 @@ use waybill_api::requests::rows::{ReleaseRows, SkipRows};
 use waybill_api::verbs::{GiveUp, Resume};
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::destinations::RETIRED;
+use waybill_operations::jobs::JobSummary;
 use waybill_rules::rows::RowsWait;
+use waybill_store::owed::problems::FileState;
 use waybill_store::rows::owed::WhyOwed;
 
 use crate::visit::Visit;
@@ -106,14 +108,17 @@ pub(super) fn owed(visit: &Visit<'_>, profile: &DestinationProfile) -> Html {
     } }
 }
 
-/// `is_partial_set` says that some files of the job's set have arrived, and others have not.
-pub(super) fn give_up(job: Uuid, has_rows: bool, is_partial_set: bool) -> Form {
+pub(super) fn give_up(job: Uuid, has_rows: bool, shown: &JobSummary) -> Form {
     let mut decisions = vec![
         ("owed", "go into the next file whose query returns them"),
         ("written_off", "are written off, and will not be sent"),
         ("held", "are put on hold"),
     ];
-    if is_partial_set {
+    let is_refused = matches!(shown.file_state, Some(FileState::RowsRefused | FileState::Contradicted));
+    if is_refused && shown.status == "Completed" && shown.pieces.is_none() {
+        // Refused rows are sent again only by a retry.
+        decisions.retain(|(decision, _)| *decision == "written_off");
+    } else if shown.set.as_ref().is_some_and(|set| (1..set.files).contains(&set.delivered)) {
         decisions.push(("all_owed", "are all owed, because the partner discards the files that have arrived"));
     }
     Form::new::<GiveUp>("Give up", json!({ "job": job }))

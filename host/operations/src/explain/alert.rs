@@ -9,6 +9,7 @@ use waybill_store::AttemptEvent;
 use waybill_store::owed::problems::ProblemOfDelivery;
 
 use super::evidence::evidence;
+use super::partner_side::PartnerSide;
 use super::step::Step;
 use crate::words::{bounded, stopped};
 
@@ -98,12 +99,13 @@ impl Alert {
         .to_owned()
     }
 
-    pub(super) fn step(&self) -> Step {
+    pub(super) fn step(&self, partner: &PartnerSide) -> Step {
         match self {
-            Self::FileChanged(_) | Self::FileChangedEarlier => Step::elsewhere(
+            Self::FileChanged(_) | Self::FileChangedEarlier => Step::elsewhere(&format!(
                 "Ask the partner whether they received the whole file. If they did, add their answer by hand. If they \
-                 did not, settle the job as not delivered, so that it can be sent again. Giving it up sends nothing.",
-            ),
+                 did not, settle the job as not delivered. {}",
+                partner.after_loss.as_deref().unwrap_or("It can then be sent again. Giving it up sends nothing.")
+            )),
             Self::VanishedOnRead => Step::elsewhere(&format!(
                 "If their server removes a file once it is downloaded, {REMEDY}, before anything else is sent."
             )),

@@ -40,6 +40,18 @@ pub(crate) fn awaits_approval(job: &Job, conditions: &Conditions) -> bool {
             || (conditions.file_to_approve().is_some() && !is_member))
 }
 
+/// The warning for a person who would settle a delivered file as lost, if no retry is possible afterward.
+pub(super) fn after_loss(conditions: &Conditions) -> Option<String> {
+    let mut text = conditions.bars_replacement()?;
+    if conditions.set.is_some() || conditions.piece_of.is_some() {
+        text += " One file of a set or run is never rebuilt.";
+        if conditions.keyed.filtered_queries() > 0 {
+            text += " To send its rows in the next file, give it up afterward with its rows owed.";
+        }
+    }
+    Some(text)
+}
+
 /// The one thing to do while it is not known which rows an API has imported.
 pub(super) fn step_for_unknown_result(conditions: &Conditions) -> Option<Step> {
     conditions.unknown_result.as_ref().map(|_| {

@@ -82,7 +82,7 @@ impl Family {
         Ok(Box::pin(Self::read_all(pool, std::slice::from_ref(job))).await?.0.pop().unwrap_or_default())
     }
 
-    /// Reads the family of each of these jobs, in their order. Also returns the conditions that it had to read, by job.
+    /// Reads the family of each of these jobs, in their order. Also returns their conditions, by job.
     pub(super) async fn read_all(pool: &Pool, asked: &[Job]) -> Result<(Vec<Self>, ConditionsByJob), StoreError> {
         let ids: Vec<_> = asked.iter().map(|job| job.id).collect();
         let found = store::jobs_of_deliveries(pool, &ids).await?;
@@ -96,8 +96,7 @@ impl Family {
         try_join_all(families.iter_mut().zip(asked).map(|(family, job)| family.add_files_at_partner(pool, job)))
             .await?;
         // These are read after the jobs, so that a file which was sent just before the last job ended is not missed.
-        let ended = families.iter().zip(&ids).filter(|(family, _)| family.depends_on_other_files());
-        let conditions = store::conditions_of_jobs(pool, &ended.map(|(_, id)| *id).collect::<Vec<_>>()).await?;
+        let conditions = store::conditions_of_jobs(pool, &ids).await?;
         let stored = store::owed::facts::read(pool, &ids).await?;
         for (family, id) in families.iter_mut().zip(&ids) {
             let own = family.jobs.iter().filter_map(|job| Some((job.id, events.get(&job.id)?.clone())));
@@ -135,12 +134,6 @@ impl Family {
             self.blocking_files = store::adopted_files::blocking_files(pool, job.id).await?;
         }
         Ok(())
-    }
-
-    /// True if the delivery's state also depends on its set, its pieces or a file that was not approved.
-    fn depends_on_other_files(&self) -> bool {
-        self.jobs.iter().all(|job| job.status.is_terminal() && job.status != Status::Completed)
-            || self.jobs.iter().any(|job| job.status == Status::Canceled)
     }
 
     fn add_facts(&mut self, stored: &StoredFacts, conditions: Option<&Conditions>) {

@@ -348,6 +348,11 @@ impl Record {
         ))
     }
 
+    /// What is left to do once its file is settled as lost, if it cannot be retried then.
+    pub fn after_loss(&self) -> Option<&str> {
+        self.partner.after_loss.as_deref()
+    }
+
     /// When the next check of the partner's server is due. `None` if nothing of the job can be at the partner.
     pub fn later_looks(&self) -> Option<LaterLooks> {
         self.partner.later_looks
@@ -395,6 +400,7 @@ pub(crate) async fn read_partner_side(pool: &Pool, job: &Job, family: &Family) -
         awaited,
         triggers: Unconfirmed::of(job, events),
         later_looks,
+        after_loss: None,
     })
 }
 

@@ -11,7 +11,6 @@ use self::offers::{Scope, correct, create, held_up, look, look_at_original, reco
 pub(crate) use self::replacement::in_the_way;
 use self::replacement::{once_more, replace};
 use self::unsent::{create_anew, with_another_scope};
-use super::alert::Alert;
 use super::family::Family;
 use super::partner_side::{AnswerKind, PartnerAnswer, PartnerSide, SeenKind};
 use super::queue_reason::QueueReason;
@@ -157,7 +156,7 @@ fn unknown(job: &Job, family: &Family, partner: &PartnerSide) -> Vec<Step> {
             })],
         },
     };
-    steps.extend(partner.alert.as_ref().map(Alert::step));
+    steps.extend(partner.alert.as_ref().map(|alert| alert.step(partner)));
     steps.extend(
         look(job, partner.later_looks, "Check the partner's server now.")
             .map(|step| step.then(Consequence::SettledIfProven)),
@@ -249,7 +248,7 @@ fn completed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool)
     let look = look(job, partner.later_looks, instruction).map(|step| step.when(condition));
     let correct =
         correct(job, Outcome::NotDelivered, "Correct the recorded outcome.").when(Condition::ShownNotDelivered);
-    [partner.alert.as_ref().map_or_else(|| Step::elsewhere(&first), Alert::step)]
+    [partner.alert.as_ref().map_or_else(|| Step::elsewhere(&first), |alert| alert.step(partner))]
         .into_iter()
         .chain(look)
         .chain([correct])

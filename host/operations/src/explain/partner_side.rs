@@ -41,6 +41,8 @@ pub struct PartnerSide {
     pub triggers: Option<Unconfirmed>,
     /// When the next check of the partner's server is due. `None` if nothing of the job can be at the partner.
     pub later_looks: Option<LaterLooks>,
+    /// What is left to do once the file is settled as lost, if it cannot be retried then.
+    pub after_loss: Option<String>,
 }
 
 /// What the partner said of a delivery; a later one outweighs an earlier one.

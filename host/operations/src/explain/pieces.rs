@@ -7,15 +7,17 @@ use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::pieces::{Pieces, RunStep, piece_key};
 use waybill_rules::policy::Conditions;
+use waybill_rules::verbs::Obstacle;
 use waybill_store::owed::problems::FileState;
 use waybill_store::rows::of_job::FateOfRows;
 
-use super::step::{OfferedStep, Step};
+use super::step::{Condition, OfferedStep, Step};
 use super::{Record, Story, cause, rows};
 use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::message::Message;
 use crate::titles;
+use crate::verbs::wording;
 use crate::words::{counted, quoted};
 
 /// The most characters of a key.
@@ -23,13 +25,12 @@ const NAME: usize = 200;
 
 /// Refuses a request that needs a file, if the job is that of a run.
 pub(crate) fn refuse_run(conditions: &Conditions) -> Result<(), OperationError> {
-    conditions.pieces.as_ref().map_or(Ok(()), |pieces| {
-        let text = format!(
-            "This job was split into pieces and has no file of its own. Specify one of the pieces. {}",
-            summary(pieces)
-        );
-        Err(OperationError::conflict("HasPieces", Message::new(text)))
-    })
+    conditions.pieces.as_ref().map_or(Ok(()), |pieces| Err(refusal_of_run(pieces)))
+}
+
+pub(crate) fn refusal_of_run(pieces: &Pieces) -> OperationError {
+    let text = format!("{} {}", wording::obstacle(Obstacle::HasPieces), summary(pieces));
+    wording::refused(Obstacle::HasPieces, Message::new(text))
 }
 
 fn summary(pieces: &Pieces) -> String {
@@ -126,6 +127,10 @@ pub(super) fn adjust_steps(record: &Record, steps: &mut Vec<OfferedStep>) {
         steps.retain(|step| {
             matches!(step.action, Some(Action::EnableDestination { .. } | Action::ResumeDestination { .. }))
         });
+    }
+    if pieces.has_begun {
+        let look = Step::new(Action::Look(job.into()), "Check their server for all pieces now.");
+        steps.push(look.when(Condition::PartnerMissesFile).into());
     }
     if !job.status.is_terminal() {
         let cancel = "Cancel the pieces that have not been sent. Their rows go into the next run.";

@@ -17,7 +17,7 @@ use waybill_store::{self as store, DestinationState, Pool, StoreError};
 
 use super::alert::Alert;
 use super::changed_query::ChangedQuery;
-use super::{Family, Record, copies, file_set, held, queue_reason, read_partner_side, rows};
+use super::{Family, Record, conditions, copies, file_set, held, queue_reason, read_partner_side, rows};
 use crate::destinations::disabled_by;
 use crate::tenants;
 use crate::waiting::waits_of;
@@ -33,10 +33,7 @@ struct Common {
 }
 
 impl Common {
-    /// `conditions` are those that were read already.
-    async fn read(pool: &Pool, jobs: &[Job], mut conditions: HashMap<Uuid, Conditions>) -> Result<Self, StoreError> {
-        let unread: Vec<_> = jobs.iter().map(|job| job.id).filter(|id| !conditions.contains_key(id)).collect();
-        conditions.extend(store::conditions_of_jobs(pool, &unread).await?);
+    async fn read(pool: &Pool, jobs: &[Job], conditions: HashMap<Uuid, Conditions>) -> Result<Self, StoreError> {
         let known: Vec<_> = jobs.iter().filter_map(|job| Some((job, conditions.get(&job.id)?))).collect();
         let keys: Vec<_> =
             known.iter().map(|(job, conditions)| (job.tenant, key_of_problem(job, conditions))).collect();
@@ -122,6 +119,7 @@ impl Record {
         if partner.alert.is_none() && partner.answer.is_none() {
             partner.alert = problem.as_ref().and_then(|problem| Alert::of_dispute(&job, problem));
         }
+        partner.after_loss = conditions::after_loss(&conditions);
         Ok(Self {
             held,
             ruled: queue_reason::ruled(&waits, destination.as_ref().map_or("", |state| &state.name)),

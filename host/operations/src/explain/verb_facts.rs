@@ -6,12 +6,12 @@ use waybill_rules::answers::AnswerResult;
 use waybill_rules::file_set::FileSet;
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::status::Status;
-use waybill_rules::verbs::{Delivery, File, Refusal, Rows, Stakes, Sum};
+use waybill_rules::verbs::{Delivery, Ending, File, Refusal, Rows, Stakes, Sum};
 use waybill_store::owed::problems::FileState;
 use waybill_store::rows::of_job::FateOfRows;
 use waybill_store::{self as store, Pool, RegisteredTerms, StoreError};
 
-use super::{AnswerKind, DeliveryState, Record, file_set, kept_file, partly_accepted};
+use super::{AnswerKind, DeliveryState, Record, file_set, held, kept_file, partly_accepted};
 
 /// How much of a delivery is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,6 +67,8 @@ impl Record {
             beneath,
             has_more,
             is_run: self.conditions.pieces.is_some(),
+            has_troubled_pieces: self.conditions.pieces.as_ref().is_some_and(|pieces| !pieces.problems.is_empty()),
+            is_member_of_open_set: is_member && set.is_some_and(|set| set.missing().is_some() && !set.has_ended()),
             has_refused_siblings: siblings.iter().any(|file| !file.rows.refused.is_empty()),
             is_abandoned_with_refusals: set.is_some_and(|set| !set.is_member())
                 && self.withholds_rows()
@@ -82,6 +84,7 @@ impl Record {
             } else {
                 None
             },
+            retried_in_other_group: Rows::default(),
         })
     }
 
@@ -129,15 +132,34 @@ impl Record {
             refusal,
             is_refused_by_partner: self.is_refused() && !self.family.has_answer_against_refusal(job),
             was_accepted: refusal == Some(Refusal::WholeFile) && self.was_accepted(),
-            is_before_loss: refusal == Some(Refusal::WholeFile)
-                && self.rows.as_ref().is_some_and(|rows| rows.is_before_loss),
             has_fixed_name: terms.is_some_and(|terms| self.has_fixed_name(terms)),
             is_only_a_problem: state != DeliveryState::AwaitsStandingOrder && self.is_only_a_problem(),
             has_ledger: self.withholds_rows(),
-            has_only_stuck_rows: self.state_with_rows() == Some(FileState::RowsOwed),
             contents: self.contents(),
             rows,
+            ending: self.ending(reach != Reach::Advice && held::history_unknown(pool, job).await?),
         })
+    }
+
+    fn ending(&self, is_in_recovery_mode: bool) -> Ending {
+        let (status, rows) = (self.job.status, self.rows.as_ref());
+        let has_rows_in_doubt = rows.is_some_and(|rows| rows.fate == FateOfRows::InDoubt);
+        Ending {
+            state: self.state_with_rows(),
+            awaits_approval: status == Status::Queued && self.conditions.file_to_approve().is_some(),
+            is_resend: self.conditions.resends.is_some(),
+            may_have_arrived: (has_rows_in_doubt && status != Status::Completed)
+                || status == Status::Delivering
+                || matches!(self.recorded_state(), DeliveryState::Unknown | DeliveryState::Found),
+            is_in_recovery_mode,
+            is_before_loss: rows.is_some_and(|rows| rows.is_before_loss),
+            is_purged: self.is_purged(),
+            is_refused_manifest: self.is_refused_manifest(),
+            are_rows_known: rows.is_some_and(|rows| rows.owed.is_known),
+            has_undecided_rows: self.has_undecided_rows(),
+            has_withdrawn_rows: rows.is_some_and(|rows| rows.owed.withdrawn > 0),
+            has_rows_that_may_return: self.rows_that_may_return() > 0,
+        }
     }
 
     /// What the partner has refused of this one file, unless their answers disagree or another copy may have been accepted.

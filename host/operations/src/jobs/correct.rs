@@ -33,15 +33,18 @@ pub async fn correct(
 }
 
 /// The consequence of the correction, in words that follow "This step".
-pub fn correction_consequence(job: &Job, corrected: CorrectedOutcome) -> String {
-    let replaced = match (corrected, job.replaces) {
+pub fn correction_consequence(record: &explain::Record, corrected: CorrectedOutcome) -> String {
+    let after_loss = record.after_loss().map(|text| format!(" {text}"));
+    let replaced = match (corrected, record.job.replaces) {
         (CorrectedOutcome::ToCompleted, None) => {
             " Any retry is stopped, unless it is already authorized to publish its file."
         }
         (CorrectedOutcome::ToCompleted, Some(_)) => {
             " This retry then counts as the one that delivered the file, and no other retry can."
         }
-        (CorrectedOutcome::ToFailed(FailureReason::NotDelivered), None) => " The job can then be retried.",
+        (CorrectedOutcome::ToFailed(FailureReason::NotDelivered), replaces) => {
+            after_loss.as_deref().unwrap_or(if replaces.is_none() { " The job can then be retried." } else { "" })
+        }
         (CorrectedOutcome::ToFailed(_), _) => "",
     };
     let records = match corrected {

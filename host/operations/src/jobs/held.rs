@@ -10,6 +10,7 @@ use waybill_rules::job::delivery_key::partner_key;
 use waybill_rules::job::facts::Found;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::names::{NamePattern, Parts};
+use waybill_rules::verbs::Obstacle;
 use waybill_store::{self as store, Pool};
 
 use super::decision::PendingDecision;
@@ -18,6 +19,7 @@ use crate::bundles::Bundles;
 use crate::error::OperationError;
 use crate::explain;
 use crate::message::Message;
+use crate::verbs::wording;
 
 /// Most files that are listed for one pattern.
 const MOST: usize = 20;
@@ -38,9 +40,8 @@ pub async fn require_not_in_recovery_mode(pool: &Pool, job: &Job) -> Result<(), 
     if !explain::held::history_unknown(pool, job).await? {
         return Ok(());
     }
-    let text = "The job is blocked by recovery mode after a restore or failover, and its file may have been delivered; \
-         nothing was changed.";
-    Err(OperationError::conflict("HistoryUnknown", Message::new(text).see(Action::Explain(job.into()))))
+    let text = format!("Nothing was changed. {}", wording::obstacle(Obstacle::RecoveryMode));
+    Err(wording::refused(Obstacle::RecoveryMode, Message::new(text).see(Action::Explain(job.into()))))
 }
 
 pub(super) async fn close(pool: &Pool, pending: &PendingDecision, outcome: Outcome) -> Result<(), OperationError> {

@@ -6,7 +6,8 @@ use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::Conditions;
 use waybill_rules::refusal::old_dates;
-use waybill_store::rows::decisions::{self, RowsDecision};
+use waybill_rules::verbs::RowsDecision;
+use waybill_store::rows::decisions;
 use waybill_store::{self as store, NewReplacement, OpenAttempt, Pool, ReplacementRefused, StoreError};
 
 use super::read::{find, not_found};

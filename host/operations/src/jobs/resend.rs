@@ -87,11 +87,11 @@ pub async fn prepare_resend(pool: &Pool, job: JobRef, request: ResendRequest) ->
 
 /// What a dry run can tell of the database's answer.
 pub async fn require_resendable(pool: &Pool, job: JobRef) -> Result<(), OperationError> {
-    let delivery = super::read::record(pool, job).await?.delivery();
-    if delivery.state != crate::explain::DeliveryState::Delivered {
+    let record = super::read::record(pool, job).await?;
+    if record.recorded_state() != crate::explain::DeliveryState::Delivered {
         return require_created(ResendOutcome::NotDelivered, job);
     }
-    let conditions = store::job_conditions(pool, delivery.job).await?;
+    let conditions = store::job_conditions(pool, record.delivery().job).await?;
     let is_kept =
         conditions.kept.map(|kept| kept.content).or(conditions.upload).is_some_and(|content| !content.removed);
     require_created(if is_kept { ResendOutcome::Created } else { ResendOutcome::NotKept }, job)

@@ -55,7 +55,7 @@ pub async fn dismiss(
         Err(error) => return Err(error),
     };
     if let Some(job) = store::find_tenant_job(pool, TenantId(tenant), JobId(id)).await?
-        && let Some(why) = jobs::undecided_rows(pool, &job).await?
+        && let Some(why) = jobs::give_up::undecided_rows(pool, &job).await?
     {
         return Ok(answer(Some(job.delivery_key), "RowsOwed", command_line::message(&why)));
     }

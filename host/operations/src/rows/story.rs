@@ -21,7 +21,7 @@ use waybill_store::rows::search::{RowFacts, RowFinding};
 use super::history::{RowEvent, RowState, doubt_in_words, result_in_words};
 use super::problems::allows_decision_by_row;
 use crate::decisions::{self, with_reason};
-use crate::row_words::why_owed;
+use crate::row_words::{ADVICE_ON_MISSING_ROWS, why_owed};
 use crate::standing::Standings;
 use crate::words::bounded;
 
@@ -217,6 +217,9 @@ impl Sources<'_> {
             (RowStanding::Owed, Some(owed)) if owed.why == WhyOwed::Bad => {
                 let advice = "Correct the row in your database, and it goes into the next file. If it must not be sent, give it up.";
                 Some(NextStep { can_give_up: owed.job.is_some(), ..step(advice, owed.job)? })
+            }
+            (RowStanding::Owed, Some(owed)) if owed.why == WhyOwed::Missing && owed.job.is_some() => {
+                step(&format!("It is {}. {ADVICE_ON_MISSING_ROWS}", why_owed(owed.why)), owed.job)
             }
             (RowStanding::Owed | RowStanding::InDoubt, Some(owed)) if owed.why.needs_person() => {
                 let place = if owed.job.is_some() { "its job" } else { "the partner's balance" };

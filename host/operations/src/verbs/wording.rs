@@ -2,8 +2,9 @@
 
 use waybill_rules::verbs::{Effect, Obstacle, Plan, Rows, Step};
 
-use crate::error::OperationError;
+use crate::error::{OperationError, RefusalKind};
 use crate::explain::Story;
+use crate::explain::file_set::REFUSED_MANIFEST;
 use crate::message::Message;
 use crate::row_words::money;
 use crate::standing::AFTER_A_LOSS;
@@ -61,12 +62,13 @@ pub fn lines(plan: &Plan) -> Vec<String> {
             )
         });
     }
-    if !plan.still_owed.is_empty() {
-        let owed = rows(&plan.still_owed);
+    if !plan.retried.is_empty() {
         lines.push(format!(
-            "An earlier retry or resend will still send {owed}. Give this up a second time only to prevent that."
+            "This includes {} that a later file would otherwise send, for example after a retry. If that file is already on its way, wait for its outcome before you settle them another way.",
+            rows(&plan.retried)
         ));
     }
+    lines.extend(still_owed(plan));
     if plan.earlier_copies > 0 {
         lines.push(format!("This file already has {}.", counted(plan.earlier_copies, "resend")));
     }
@@ -78,6 +80,16 @@ pub fn lines(plan: &Plan) -> Vec<String> {
         }),
     );
     lines
+}
+
+/// The warning about retried rows that a give-up does not cover.
+pub fn still_owed(plan: &Plan) -> Option<String> {
+    (!plan.still_owed.is_empty()).then(|| {
+        format!(
+            "An earlier retry or resend will still send {}. To prevent that, give up the whole delivery and write off its rows.",
+            rows(&plan.still_owed)
+        )
+    })
 }
 
 fn step(plan: &Plan, step: &Step) -> String {
@@ -165,41 +177,87 @@ pub const fn obstacle(why: Obstacle) -> &'static str {
         Obstacle::Delivered => "The file is recorded as delivered, and has no refused rows that need a decision.",
         Obstacle::UnderWay => "The delivery is still in progress.",
         Obstacle::NotReplaceable => "This job cannot be retried.",
-        Obstacle::BeforeLoss => AFTER_A_LOSS,
+        Obstacle::BeforeLoss | Obstacle::SetBeforeLoss => AFTER_A_LOSS,
         Obstacle::NameUsed => {
-            "A new file with these rows would have the same name, which cannot be reused. Give the partner the \
-             rows another way, and write them off. Or, if they accept a second file, add {key} to the file name \
-             and retry."
+            "A new file with these rows would have the same name. If the partner refused the whole file, have them \
+             remove it, settle it as not delivered, and give it up with its rows owed. Otherwise add {key} to the \
+             file name and retry, if they accept a second file, or give them the rows another way and write them off."
         }
         Obstacle::RefusedSiblings => {
             "The partner also refused rows in other files of this set. Retry those files first, or give up the \
-             whole set. Giving up an incomplete set applies to its unsent rows first; repeat it for the refused \
-             rows once no others are owed."
+             whole set."
         }
-        Obstacle::RowsUndecided => {
-            "Choose what happens to the rows of these pieces: set --rows to owed, written-off or held."
-        }
+        Obstacle::RowsUndecided => "Choose what happens to the rows: set --rows to owed, written-off or held.",
         Obstacle::AlreadyRecorded => "That outcome is already recorded.",
         Obstacle::OppositeRecorded => {
             "The opposite outcome is recorded. Review the evidence, and add --anyway if the recorded outcome is wrong."
         }
+        Obstacle::RecoveryMode => {
+            "The job is blocked by recovery mode after a restore or failover, and its file may have been delivered."
+        }
+        Obstacle::OnlyRefusal => {
+            "An approver can only refuse a file that needs approval, with its rows set to `held`. Anything else needs \
+             the role operator."
+        }
+        Obstacle::HasPieces => "This job was split into pieces and has no file of its own. Specify one of the pieces.",
+        Obstacle::RefusedManifest => REFUSED_MANIFEST,
+        Obstacle::SetPurged => {
+            "The set's history is purged, so Waybill cannot tell which of its files the partner has accepted. Ask \
+             them, and send the rows of each discarded file with `waybill row resend --job`."
+        }
+        Obstacle::PartOfOpenSet => "This file is delivered, but its set is incomplete. Give up the set instead.",
+        Obstacle::NothingOwed => {
+            "The file is delivered, and none of the rows in it is owed. There is nothing to give up."
+        }
+        Obstacle::RefusalNotListed => {
+            "The partner's refusal is not yet listed as this delivery's problem. Try again in a moment, or once the \
+             rest of the set has arrived."
+        }
+        Obstacle::RowsWithdrawn => "Its rows were withdrawn, so there are none to write off.",
+        Obstacle::RowsRefused => "Refused rows can only be written off, or sent again with a retry.",
+        Obstacle::RowsUnknown => {
+            "No file was built, so Waybill does not know which rows you mean. Record the rows that the partner \
+             received another way with `waybill row skip --keys`, then give up the job with its other rows owed."
+        }
+        Obstacle::RowsInLaterFile => "These rows are now in a later file. To put them on hold, give up that file.",
+        Obstacle::RowsRetried => {
+            "Some rows were retried, or wait for a later file for another reason. To write those off too, review the \
+             plan with --dry-run, and pass its code to --confirm. To have them sent, name the other rows with --only \
+             or --keys, or repeat this after their delivery."
+        }
     }
+}
+
+/// A refusal with the code of this obstacle.
+pub fn refused(why: Obstacle, message: Message) -> OperationError {
+    let code = match why {
+        Obstacle::Retired => return crate::retirement::refusal(),
+        Obstacle::OnlyRefusal => return OperationError::refused(RefusalKind::Forbidden, "Forbidden", message),
+        Obstacle::RefusalNotListed => return OperationError::try_again("Busy", message),
+        Obstacle::OutcomeUnknown | Obstacle::UnknownAndBlocking => "OutcomeUnknown",
+        Obstacle::Delivered | Obstacle::BeforeLoss | Obstacle::NothingOwed | Obstacle::PartOfOpenSet => {
+            "AlreadyDelivered"
+        }
+        Obstacle::UnderWay | Obstacle::NotReplaceable | Obstacle::NameUsed => "NotReplaceable",
+        Obstacle::RefusedSiblings | Obstacle::RowsUndecided | Obstacle::RefusedManifest => "RowsOwed",
+        Obstacle::AlreadyRecorded | Obstacle::OppositeRecorded => "AlreadySettled",
+        Obstacle::RecoveryMode => "HistoryUnknown",
+        Obstacle::HasPieces => "HasPieces",
+        Obstacle::SetPurged | Obstacle::RowsUnknown => "RowsUnknown",
+        Obstacle::SetBeforeLoss => "BeforeLoss",
+        Obstacle::RowsWithdrawn | Obstacle::RowsInLaterFile => "RowsMovedOn",
+        Obstacle::RowsRefused => "RowsRefused",
+        Obstacle::RowsRetried => "RowsRetried",
+    };
+    OperationError::conflict(code, message)
 }
 
 /// Says why nothing was done, and then what has become of the job.
 pub fn refusal(why: Obstacle, story: &Story) -> OperationError {
-    let code = match why {
-        Obstacle::Retired => return crate::retirement::refusal(),
-        Obstacle::OutcomeUnknown | Obstacle::UnknownAndBlocking => "OutcomeUnknown",
-        Obstacle::Delivered | Obstacle::BeforeLoss => "AlreadyDelivered",
-        Obstacle::UnderWay | Obstacle::NotReplaceable | Obstacle::NameUsed => "NotReplaceable",
-        Obstacle::RefusedSiblings | Obstacle::RowsUndecided => "RowsOwed",
-        Obstacle::AlreadyRecorded | Obstacle::OppositeRecorded => "AlreadySettled",
-    };
     let is_whole = story.recommended.is_none()
         && story.answer.as_ref().is_none_or(|answer| !answer.kind.is_against())
         && story.standing.as_ref().is_none_or(|one| one.refused_rows == 0);
     let again = if why == Obstacle::Delivered && is_whole { " `waybill job resend` sends it once more." } else { "" };
     let text = format!("Nothing was changed. {}{again}\n\n{}", obstacle(why), story.in_short().trim_end());
-    OperationError::conflict(code, Message::new(text)).with("job", story.job.clone())
+    refused(why, Message::new(text)).with("job", story.job.clone())
 }

@@ -16,7 +16,7 @@ use crate::verbs::Arrival;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DeliveryState {
-    /// A job of the key is Completed.
+    /// A job of the key is Completed, and so are the other files of its set or the pieces of its run.
     Delivered,
     /// A job of the key is Queued, Running or Delivering.
     UnderWay,
@@ -28,7 +28,8 @@ pub enum DeliveryState {
     /// An automatic retry will replace the failed job, or may still do so.
     AwaitsStandingOrder,
     /// All jobs of the key have ended without completing, but files of its set or pieces of its run have arrived, may have,
-    /// or may still be sent. A new job could give the partner their data twice.
+    /// or may still be sent. Or the set or run was completed, and a file of it has since turned out to be lost. A new job
+    /// could give the partner their data twice.
     Partial,
     /// All jobs of the key have ended without completing, and only a person can add one. No file of its set and no piece of
     /// its run has arrived or is still to be sent.
@@ -82,6 +83,7 @@ impl DeliveryFacts {
         let is_in_doubt = self.jobs.iter().any(|job| job.is_contradicted || job.may_have_lost_a_retry);
         match self.recorded_state() {
             DeliveryState::NotDelivered if is_in_doubt => DeliveryState::Unknown,
+            DeliveryState::Delivered => self.other_files.state_after_completion(),
             recorded => recorded,
         }
     }
@@ -150,6 +152,21 @@ impl DeliveryState {
 }
 
 impl OtherFiles {
+    /// The state of a set or run whose own job has completed. A person can settle one of its files as lost afterward.
+    fn state_after_completion(&self) -> DeliveryState {
+        // After a restore, a person can record that the partner has a whole set whose jobs were lost.
+        let is_own = |set: &&FileSet| !set.is_member() && !set.files.last().is_some_and(|last| last.is_forgotten);
+        match (self.set.as_ref().filter(is_own).and_then(FileSet::missing), self.pieces.as_deref()) {
+            (Some(file), _) if file.status == Status::OutcomeUnknown => DeliveryState::Unknown,
+            (Some(file), _) if !file.status.is_terminal() => DeliveryState::UnderWay,
+            (Some(_), _) => DeliveryState::Partial,
+            (None, Some(Pieces { unknown: 1.., .. })) => DeliveryState::Unknown,
+            (None, Some(Pieces { under_way: 1.., .. })) => DeliveryState::UnderWay,
+            (None, Some(pieces)) if pieces.failed + pieces.unsent > 0 => DeliveryState::Partial,
+            (None, _) => DeliveryState::Delivered,
+        }
+    }
+
     /// True if one of them has arrived, may have, or may still be sent.
     fn may_reach_the_partner(&self) -> bool {
         let of_set = |set: &FileSet| {
@@ -255,6 +272,8 @@ mod tests {
                 let shown = state(status, OtherFiles { set: Some(set(statuses, place)), ..OtherFiles::default() });
                 let is_safe_to_repeat = status.is_terminal() && !can_reach_the_partner;
                 assert_eq!(shown == DeliveryState::NotDelivered, is_safe_to_repeat, "file {place} of {statuses:?}");
+                let has_all = if place == 3 { statuses == [Status::Completed; 3] } else { status == Status::Completed };
+                assert_eq!(shown == DeliveryState::Delivered, has_all, "file {place} of {statuses:?}");
             }
         }
     }
@@ -277,6 +296,9 @@ mod tests {
             };
             OtherFiles { pieces: Some(Box::new(pieces)), ..OtherFiles::default() }
         };
+        let after_completion =
+            [run(1, 0, 0), run(1, 1, 0), run(1, 0, 1)].map(|others| state(Status::Completed, others));
+        assert_eq!(after_completion, [DeliveryState::Partial, DeliveryState::Unknown, DeliveryState::UnderWay]);
         for ended in [Status::Failed, Status::Canceled, Status::Rejected, Status::Stopped] {
             assert_eq!(state(ended, run(0, 0, 0)), DeliveryState::NotDelivered);
             for others in [run(1, 0, 0), run(0, 1, 0), run(0, 0, 1)] {

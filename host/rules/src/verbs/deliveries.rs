@@ -1,4 +1,4 @@
-//! Plans the verbs that act on a delivery: retry, give up, resend and settle.
+//! Plans the verbs that act on a delivery: retry, resend and settle.
 
 use super::facts::{Arrival, Delivery, File, Refusal, Stakes};
 use super::plan::{Effect, LeftOut, Obstacle, Plan, Step};
@@ -53,7 +53,7 @@ fn retry_file(file: &File, builds_anew: bool) -> Result<Step, Obstacle> {
         (Arrival::Unknown, _) => Err(Obstacle::OutcomeUnknown),
         (Arrival::UnderWay, _) => Err(Obstacle::UnderWay),
         (Arrival::Delivered, None) => Err(Obstacle::Delivered),
-        (Arrival::Delivered, Some(_)) if file.is_before_loss => Err(Obstacle::BeforeLoss),
+        (Arrival::Delivered, Some(Refusal::WholeFile)) if file.ending.is_before_loss => Err(Obstacle::BeforeLoss),
         (Arrival::Delivered, Some(_)) if file.has_fixed_name => Err(Obstacle::NameUsed),
         (Arrival::Delivered, Some(Refusal::WholeFile)) => Ok(file.step(Effect::SendRowsOfRefusedFile, refused)),
         (Arrival::Delivered, Some(Refusal::SomeRows)) => Ok(file.step(Effect::SendRefusedRows, refused)),
@@ -75,77 +75,6 @@ fn replacement(file: &File, builds_anew: bool) -> Option<Step> {
     let effect = if file.is_kept && !builds_anew { Effect::SendKeptFile } else { Effect::BuildAgain };
     let rows = if file.has_ledger { &file.rows.due } else { &file.contents };
     Some(Step { subject: file.replaceable?, ..file.step(effect, rows.clone()) })
-}
-
-/// What a person decides about the rows of a delivery that is given up.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RowsChoice {
-    Owed,
-    /// The unconfirmed rows in the delivered files of a set are owed too.
-    AllOwed,
-    WrittenOff,
-    Held,
-}
-
-/// Plans to give up whatever is unfinished in the job, its set or its run. A file that may have arrived cannot be given
-/// up, but it can stop blocking later jobs in the delivery order.
-///
-/// Rows that were retried are given up only once nothing else needs a decision. Otherwise, giving up a later refusal
-/// would also undo that retry.
-pub fn give_up(delivery: &Delivery, choice: Option<RowsChoice>, anyway: bool) -> Result<Plan, Obstacle> {
-    let effect = match choice {
-        None | Some(RowsChoice::Owed | RowsChoice::AllOwed) => Effect::GiveUp,
-        Some(RowsChoice::WrittenOff) => Effect::WriteOff,
-        Some(RowsChoice::Held) => Effect::Hold,
-    };
-    // A run whose pieces are merely waiting can be canceled as a whole.
-    let has_problems = delivery.beneath.iter().any(|piece| piece.arrival != Arrival::UnderWay);
-    if delivery.is_run && (has_problems || (effect != Effect::GiveUp && !delivery.beneath.is_empty())) {
-        let keeps_retries = delivery.beneath.iter().any(File::needs_decision);
-        let plan = of_each(delivery, delivery.beneath.iter(), |piece| match piece.arrival {
-            Arrival::Unknown => Err(Obstacle::OutcomeUnknown),
-            Arrival::Delivered if piece.at_stake().is_empty() || (keeps_retries && !piece.needs_decision()) => {
-                Err(Obstacle::Delivered)
-            }
-            Arrival::Delivered | Arrival::UnderWay | Arrival::NotDelivered => Ok(piece.step(effect, piece.at_stake())),
-        })?;
-        let still_owed = delivery.beneath.iter().filter(|_| keeps_retries).map(File::retried).sum();
-        return choice.map(|_| Plan { still_owed, ..plan }).ok_or(Obstacle::RowsUndecided);
-    }
-    let (file, mut rows) = (&delivery.named, delivery.at_stake());
-    if delivery.is_run {
-        rows = delivery.files().map(File::at_stake).sum();
-    }
-    let mut unconfirmed =
-        if file.arrival == Arrival::Delivered { Rows::default() } else { file.rows.unconfirmed.clone() };
-    if choice == Some(RowsChoice::AllOwed) {
-        let unsent = if delivery.has_only_refusals_left() { Rows::default() } else { rows };
-        rows = [unsent, std::mem::take(&mut unconfirmed)].into_iter().sum();
-    }
-    let step = match file.arrival {
-        // The rest of the set would be sent if that file turns out to have arrived, so it must be settled first.
-        Arrival::UnderWay if !delivery.is_run && delivery.beneath.iter().any(|one| one.arrival == Arrival::Unknown) => {
-            return Err(Obstacle::OutcomeUnknown);
-        }
-        // The files of a set share one problem, so closing it would write off the others' rows too.
-        Arrival::Delivered if delivery.has_refused_siblings => return Err(Obstacle::RefusedSiblings),
-        Arrival::Unknown if delivery.blocked_jobs.is_some() && choice.is_none() => {
-            anyway.then(|| file.step(Effect::LetOthersPass, Rows::default())).ok_or(Obstacle::UnknownAndBlocking)?
-        }
-        _ if file.is_only_a_problem && choice.is_none() && delivery.refused().is_empty() => {
-            file.step(Effect::CloseProblem, Rows::default())
-        }
-        Arrival::Unknown => return Err(Obstacle::OutcomeUnknown),
-        _ => file.step(if file.has_ledger || !rows.is_empty() { effect } else { Effect::GiveUp }, rows),
-    };
-    let still_owed = if delivery.files().any(File::needs_decision) { file.retried() } else { Rows::default() };
-    Ok(Plan {
-        still_owed,
-        unconfirmed,
-        delivered_files: delivery.delivered_files.clone(),
-        unblocked_jobs: delivery.blocked_jobs.unwrap_or_default(),
-        ..finished(delivery, vec![step])
-    })
 }
 
 /// Sends a second copy. A file that may not have arrived is replaced, if the person accepts that risk.
@@ -191,7 +120,7 @@ pub fn settle(delivery: &Delivery, is_delivered: bool, may_overturn: bool) -> Re
 }
 
 /// Combines the decisions about each file into a plan. If there is no step, returns the most informative obstacle.
-fn of_each<'a>(
+pub(super) fn of_each<'a>(
     delivery: &Delivery,
     files: impl Iterator<Item = &'a File>,
     decide: impl Fn(&File) -> Result<Step, Obstacle>,
@@ -211,7 +140,7 @@ fn of_each<'a>(
     Ok(Plan { left_out, has_more: delivery.has_more, ..finished(delivery, steps) })
 }
 
-fn finished(delivery: &Delivery, steps: Vec<Step>) -> Plan {
+pub(super) fn finished(delivery: &Delivery, steps: Vec<Step>) -> Plan {
     let awaits_file = steps.iter().any(|step| step.effect.awaits_next_file() && !step.rows.is_empty());
     Plan { needs_run: awaits_file && !delivery.has_next_run && !delivery.is_retired, ..Plan::of(steps) }
 }

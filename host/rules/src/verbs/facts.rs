@@ -4,6 +4,7 @@ use uuid::Uuid;
 
 use super::plan::{Effect, Step};
 use super::rows::Rows;
+use crate::status::delivery::FileState;
 
 /// The job that a person has named, and the other files of its set or run that a decision may concern.
 #[derive(Debug, Clone, Default)]
@@ -15,6 +16,10 @@ pub struct Delivery {
     /// The run has further pieces to decide about, which one request cannot take.
     pub has_more: bool,
     pub is_run: bool,
+    /// It is a run, and one of its pieces needs a person.
+    pub has_troubled_pieces: bool,
+    /// It is one file of a set that is incomplete, and can still be completed.
+    pub is_member_of_open_set: bool,
     /// If it is one file of a set: the partner has also refused rows in another.
     pub has_refused_siblings: bool,
     /// It is an incomplete set that was given up, and rows that were refused in its delivered files still need a person.
@@ -26,6 +31,8 @@ pub struct Delivery {
     pub has_next_run: bool,
     /// How many later jobs wait for it. `None` if it does not hold up their order.
     pub blocked_jobs: Option<u64>,
+    /// The retried rows that [`Self::first_group`] has left out.
+    pub retried_in_other_group: Rows,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -48,19 +55,43 @@ pub struct File {
     pub is_refused_by_partner: bool,
     /// The partner accepted the file before it refused it whole, and so may have processed some of it.
     pub was_accepted: bool,
-    /// Its refused rows may have been sent again in the time that a restore has lost.
-    pub is_before_loss: bool,
     /// It is a piece whose name every later file with its rows would need too.
     pub has_fixed_name: bool,
     /// Nothing of it can be sent, blocks other jobs or is owed, but it has an open problem that needs a person.
     pub is_only_a_problem: bool,
     /// Each row is sent once, or when it changes.
     pub has_ledger: bool,
-    /// The file itself needs no attention, but some of its rows do.
-    pub has_only_stuck_rows: bool,
     /// What is in the file, if that is known.
     pub contents: Rows,
     pub rows: Stakes,
+    pub ending: Ending,
+}
+
+/// What else decides whether and how a file's delivery can end.
+#[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct Ending {
+    /// The state of its delivery, if that has rows in a ledger.
+    pub state: Option<FileState>,
+    pub awaits_approval: bool,
+    /// It repeats the file of another delivery.
+    pub is_resend: bool,
+    /// It is being sent, or its outcome is not settled.
+    pub may_have_arrived: bool,
+    /// A restore or failover may have lost a part of its history.
+    pub is_in_recovery_mode: bool,
+    /// Its rows may have been sent again in the time that a restore has lost.
+    pub is_before_loss: bool,
+    pub is_purged: bool,
+    /// It is the last file of a set, and the partner's refusal of it leaves the rows in the other files unconfirmed.
+    pub is_refused_manifest: bool,
+    /// A build has read all its rows.
+    pub are_rows_known: bool,
+    /// Closing its problem would send or drop rows.
+    pub has_undecided_rows: bool,
+    pub has_withdrawn_rows: bool,
+    /// It owes rows that the query no longer returns, and that later runs would find if it did.
+    pub has_rows_that_may_return: bool,
 }
 
 /// The state of a file's delivery key, with all its jobs.
@@ -90,6 +121,8 @@ pub struct Stakes {
     pub stuck: Rows,
     /// A later file has taken them.
     pub carried: Rows,
+    /// Those of the due and carried rows that a person has marked to be sent again.
+    pub retried: Rows,
     /// They are in the delivered files of an incomplete set, so the partner may or may not have processed them.
     pub unconfirmed: Rows,
 }
@@ -102,45 +135,10 @@ impl Delivery {
     pub fn refused(&self) -> Rows {
         self.files().map(|file| file.rows.refused.clone()).sum()
     }
-
-    /// True of an abandoned set whose unsent rows are all settled. Those come first, so that one decision never covers both kinds.
-    pub fn has_only_refusals_left(&self) -> bool {
-        self.is_abandoned_with_refusals && self.blocked_jobs.is_none() && self.named.at_stake().is_empty()
-    }
-
-    /// The rows that are affected if the named file or set is given up.
-    pub fn at_stake(&self) -> Rows {
-        let is_about_refusals =
-            (!self.is_run && self.named.arrival == Arrival::Delivered) || self.has_only_refusals_left();
-        Some(self.refused())
-            .filter(|rows| is_about_refusals && !rows.is_empty())
-            .unwrap_or_else(|| self.named.at_stake())
-    }
 }
 
 impl File {
-    pub(super) fn at_stake(&self) -> Rows {
-        let Stakes { refused, due, held, stuck, carried, unconfirmed: _ } = self.rows.clone();
-        if !refused.is_empty() {
-            refused
-        } else if self.has_only_stuck_rows {
-            [held, stuck].into_iter().sum()
-        } else {
-            [due, held, stuck, carried].into_iter().sum()
-        }
-    }
-
-    pub(super) fn retried(&self) -> Rows {
-        [&self.rows.due, &self.rows.carried].into_iter().filter(|_| self.arrival == Arrival::Delivered).cloned().sum()
-    }
-
-    pub(super) fn needs_decision(&self) -> bool {
-        matches!(self.arrival, Arrival::Unknown | Arrival::NotDelivered)
-            || self.has_only_stuck_rows
-            || !self.rows.refused.is_empty()
-    }
-
     pub(super) fn step(&self, effect: Effect, rows: Rows) -> Step {
-        Step { effect, subject: self.job, name: self.name.clone(), rows }
+        Step { effect, subject: self.job, name: self.name.clone(), rows, closing: None }
     }
 }

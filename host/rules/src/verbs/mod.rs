@@ -2,19 +2,21 @@
 //! [`Plan`].
 //!
 //! A file, a set and a run are all treated as a list of files, so a verb means the same for each. The dry run, the
-//! console's dialog and the execution use the same plan. Each of its steps is a request, whose guards in the database
-//! make the final decision.
+//! console's dialog and the execution use the same plan. A give-up is refused only here and by the guards in the
+//! database. The steps of the other verbs are narrower requests, which can still refuse.
 
 mod deliveries;
 mod facts;
+mod give_up;
 mod plan;
 mod resume;
 mod rows;
 #[cfg(test)]
 mod tests;
 
-pub use deliveries::{RowsChoice, give_up, resend, resend_rows, retry, retry_rows, settle, write_off_rows};
-pub use facts::{Arrival, Delivery, File, Refusal, Stakes};
+pub use deliveries::{resend, resend_rows, retry, retry_rows, settle, write_off_rows};
+pub use facts::{Arrival, Delivery, Ending, File, Refusal, Stakes};
+pub use give_up::{Closing, GiveUp, GivingUpAs, RowsDecision, give_up, give_up_as_one};
 pub use plan::{Effect, LeftOut, Obstacle, Plan, Step};
 pub use resume::{Destination, Statement, Waits, resume};
 pub use rows::{Rows, Sum};

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::give_up::Closing;
 use super::rows::Rows;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -21,6 +22,10 @@ pub struct Plan {
     /// How many of them the bank has returned.
     #[serde(default)]
     pub returns: u64,
+    /// The written-off rows that a later file would otherwise send, for example after a retry. If there are any, the
+    /// request needs `confirm`.
+    #[serde(default)]
+    pub retried: Rows,
     /// The rows that an earlier retry has made due, and that this plan leaves so.
     pub still_owed: Rows,
     /// The files that the partner has of a set that is given up.
@@ -50,6 +55,9 @@ pub struct Step {
     /// Its delivery key or name.
     pub name: String,
     pub rows: Rows,
+    /// What the step writes, if it is one of a give-up that ends a delivery or decides about rows.
+    #[serde(skip)]
+    pub closing: Option<Closing>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -111,6 +119,20 @@ pub enum Obstacle {
     RowsUndecided,
     AlreadyRecorded,
     OppositeRecorded,
+    RecoveryMode,
+    OnlyRefusal,
+    HasPieces,
+    RefusedManifest,
+    SetPurged,
+    SetBeforeLoss,
+    PartOfOpenSet,
+    NothingOwed,
+    RefusalNotListed,
+    RowsWithdrawn,
+    RowsRefused,
+    RowsUnknown,
+    RowsInLaterFile,
+    RowsRetried,
 }
 
 impl Effect {

@@ -45,8 +45,13 @@ pub enum Statement {
 }
 
 pub fn resume(waits: &Waits, statement: Statement) -> Plan {
-    let step =
-        |effect, one: &Destination| Step { effect, subject: one.id, name: one.name.clone(), rows: Rows::default() };
+    let step = |effect, one: &Destination| Step {
+        effect,
+        subject: one.id,
+        name: one.name.clone(),
+        rows: Rows::default(),
+        closing: None,
+    };
     let own = |effect| step(effect, &waits.named);
     // The named destination is resumed last. If the request is interrupted, it still has its wait, so the request can
     // be repeated.

@@ -3,6 +3,7 @@
 use uuid::Uuid;
 
 use super::*;
+use crate::status::delivery::FileState;
 
 // Each group of rows has its own bit as its count, so a step's count shows which groups it has.
 const REFUSED: u64 = 1;
@@ -20,25 +21,37 @@ fn files(job: u128) -> impl Iterator<Item = File> {
     let refusals = [None, Some(Refusal::WholeFile), Some(Refusal::SomeRows)];
     (0..12_usize << 12).map(move |case| {
         let (bit, rows) = (|place: usize| (case >> place) & 1 == 1, |group| Rows::counted(case as u64 & group));
+        let (arrival, refusal) = (arrivals[(case >> 12) % 4], refusals[case >> 14]);
+        let is_delivered = arrival == Arrival::Delivered;
+        let refused = if is_delivered && refusal.is_some() { rows(REFUSED) } else { Rows::default() };
+        let state =
+            if refused.is_empty() { bit(11).then_some(FileState::RowsOwed) } else { Some(FileState::Contradicted) };
         File {
             job,
-            arrival: arrivals[(case >> 12) % 4],
-            refusal: refusals[case >> 14],
+            arrival,
+            recorded_outcome: is_delivered.then_some(true),
+            refusal,
             replaceable: bit(5).then_some(job),
             is_kept: bit(6),
             was_not_approved: bit(7),
-            is_before_loss: bit(8),
             has_fixed_name: bit(9),
             is_only_a_problem: bit(10),
-            has_only_stuck_rows: bit(11),
+            ending: Ending {
+                state,
+                may_have_arrived: arrival == Arrival::Unknown,
+                is_before_loss: bit(8),
+                are_rows_known: true,
+                ..Ending::default()
+            },
             has_ledger: true,
             contents: Rows::counted(CONTENTS),
             rows: Stakes {
-                refused: rows(REFUSED),
+                refused,
                 due: rows(DUE),
                 held: rows(HELD),
                 stuck: rows(STUCK),
                 carried: rows(CARRIED),
+                retried: Rows::default(),
                 unconfirmed: Rows::counted(UNCONFIRMED),
             },
             ..File::default()
@@ -57,8 +70,9 @@ fn steps(plan: Result<Plan, Obstacle>) -> Vec<Step> {
 #[test]
 fn a_retry_sends_only_rows_that_the_partner_is_known_to_lack() {
     for file in files(1) {
+        let is_before_loss = file.ending.is_before_loss && file.refusal == Some(Refusal::WholeFile);
         let allowed = match file.arrival {
-            Arrival::Delivered if file.refusal.is_some() && !file.is_before_loss && !file.has_fixed_name => REFUSED,
+            Arrival::Delivered if file.refusal.is_some() && !is_before_loss && !file.has_fixed_name => REFUSED,
             Arrival::NotDelivered if file.was_not_approved => DUE | HELD,
             Arrival::NotDelivered if file.replaceable.is_some() => DUE,
             _ => 0,
@@ -84,32 +98,83 @@ fn the_retry_of_a_set_or_run_is_the_retry_of_each_file() {
     }
 }
 
+fn asking(rows: Option<RowsDecision>) -> GiveUp {
+    GiveUp { rows, is_confirmed: true, ..GiveUp::default() }
+}
+
+/// The groups of rows that the partner lacks.
+const fn lacking(file: &File) -> u64 {
+    let Stakes { refused, due, held, stuck, carried, .. } = &file.rows;
+    refused.count | due.count | held.count | stuck.count | carried.count
+}
+
 #[test]
-fn giving_up_creates_no_job_and_writes_off_only_on_request_what_has_not_arrived() {
+fn giving_up_creates_no_job_and_writes_off_only_on_request_all_that_has_not_arrived() {
     for file in files(1) {
         let run = Delivery { beneath: vec![file.clone()], is_run: true, ..Delivery::default() };
-        for choice in [None, Some(RowsChoice::Owed), Some(RowsChoice::WrittenOff), Some(RowsChoice::Held)] {
-            let [single, of_run] = [&alone(&file), &run].map(|one| give_up(one, choice, true).unwrap_or_default());
+        for choice in [None, Some(RowsDecision::Owed), Some(RowsDecision::WrittenOff), Some(RowsDecision::Held)] {
+            let [single, of_run] = [&alone(&file), &run].map(|one| give_up(one, asking(choice)).unwrap_or_default());
             assert_eq!((&single.written_off, &single.held), (&of_run.written_off, &of_run.held), "{file:?}");
-            assert!(choice.is_none() || single.still_owed == of_run.still_owed || of_run.steps.is_empty(), "{file:?}");
+            assert_eq!(single.retried, of_run.retried, "{file:?}");
             assert!(single.steps.iter().all(|step| !step.effect.creates_job() && step.rows.count < CONTENTS));
-            let may_write_off = choice == Some(RowsChoice::WrittenOff) && file.arrival != Arrival::Unknown;
-            assert_eq!(single.written_off, if may_write_off { file.at_stake() } else { Rows::default() });
+            let may_write_off = choice == Some(RowsDecision::WrittenOff) && file.arrival != Arrival::Unknown;
+            assert_eq!(single.written_off.count, if may_write_off { lacking(&file) } else { 0 }, "{file:?}");
+            assert_eq!((single.sent.count | single.held.count) & REFUSED, 0, "{file:?}");
             assert!(!single.has(Effect::CloseProblem) || file.rows.refused.is_empty(), "{file:?}");
         }
     }
 }
 
 #[test]
+fn a_write_off_stops_the_waiting_rows_of_a_delivered_file_only_if_it_is_confirmed() {
+    let request = GiveUp { is_confirmed: false, ..asking(Some(RowsDecision::WrittenOff)) };
+    for file in files(1).filter(|file| file.arrival == Arrival::Delivered) {
+        let needs_confirmation = lacking(&file) & (DUE | CARRIED) > 0;
+        assert_eq!(give_up(&alone(&file), request) == Err(Obstacle::RowsRetried), needs_confirmation, "{file:?}");
+    }
+}
+
+#[test]
+fn the_write_off_of_the_first_group_names_the_waiting_rows_that_it_leaves() {
+    for file in files(1).filter(|file| file.arrival == Arrival::Delivered && lacking(file) > 0) {
+        let first = match file.ending.state {
+            Some(FileState::Contradicted) => REFUSED,
+            Some(_) => HELD | STUCK,
+            None => DUE | HELD | STUCK | CARRIED,
+        };
+        let request = asking(Some(RowsDecision::WrittenOff));
+        let Ok(plan) = give_up_as_one(&alone(&file).first_group(), request) else {
+            assert_eq!(lacking(&file) & first, 0, "{file:?}");
+            continue;
+        };
+        assert_eq!(plan.written_off.count, lacking(&file) & first, "{file:?}");
+        assert_eq!(plan.still_owed.count, lacking(&file) & (DUE | CARRIED) & !first, "{file:?}");
+    }
+}
+
+#[test]
+fn an_approver_can_only_refuse_a_file_that_awaits_an_approval() {
+    for (mut file, awaits_approval) in files(1).step_by(7).zip([true, false].into_iter().cycle()) {
+        file.ending.awaits_approval = awaits_approval && file.arrival == Arrival::UnderWay;
+        for rows in [None, Some(RowsDecision::Owed), Some(RowsDecision::WrittenOff), Some(RowsDecision::Held)] {
+            let steps = steps(give_up(&alone(&file), GiveUp { role: GivingUpAs::Approver, ..asking(rows) }));
+            let may_refuse = file.ending.awaits_approval && rows.is_none_or(|rows| rows == RowsDecision::Held);
+            let refusals: Vec<_> = steps.iter().map(|step| step.closing.as_ref().unwrap().is_refusal).collect();
+            assert_eq!(refusals, Vec::from_iter(may_refuse.then_some(true)), "{file:?}");
+        }
+    }
+}
+
+#[test]
 fn only_an_explicit_choice_sends_the_rows_in_the_delivered_files_of_a_set_again() {
-    use RowsChoice::{AllOwed, Held, Owed, WrittenOff};
-    for file in files(1) {
+    use RowsDecision::{AllOwed, Held, Owed, WrittenOff};
+    for file in files(1).filter(|file| file.arrival != Arrival::Delivered) {
+        let set = Delivery { delivered_files: vec!["a-1.csv".to_owned()], ..alone(&file) };
         for choice in [None, Some(Owed), Some(AllOwed), Some(WrittenOff), Some(Held)] {
-            let Ok(plan) = give_up(&alone(&file), choice, false) else { continue };
-            let is_open = file.arrival != Arrival::Delivered;
+            let Ok(plan) = give_up(&set, asking(choice)) else { continue };
             let is_chosen = choice == Some(AllOwed);
-            assert_eq!(plan.sent.count & UNCONFIRMED > 0, is_open && is_chosen, "{file:?}");
-            assert_eq!(plan.unconfirmed.count == UNCONFIRMED, is_open && !is_chosen, "{file:?}");
+            assert_eq!(plan.sent.count & UNCONFIRMED > 0, is_chosen, "{file:?}");
+            assert_eq!(plan.unconfirmed.count == UNCONFIRMED, !is_chosen, "{file:?}");
             assert_eq!((plan.written_off.count | plan.held.count) & UNCONFIRMED, 0, "{file:?}");
         }
     }

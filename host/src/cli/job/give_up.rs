@@ -5,8 +5,8 @@ use waybill_api::requests::owed::DismissJobs;
 use waybill_api::requests::periods::SkipPeriod;
 use waybill_api::verbs as api;
 use waybill_rules::job::status::Role;
+use waybill_rules::verbs::RowsDecision;
 use waybill_store::Timestamp;
-use waybill_store::rows::decisions::RowsDecision;
 
 use super::selection::Selection;
 use crate::cli::arguments::{By, Tenant, job_name, timestamp, words};
@@ -65,7 +65,7 @@ enum Rows {
     Owed,
     /// Also send the rows in the delivered files of an incomplete set. Use it only if the partner discards those files.
     AllOwed,
-    /// Write the rows off, so that they are not sent.
+    /// Write off all rows that the partner lacks. If some were retried, this needs --confirm.
     WrittenOff,
     /// Put each row on hold until its values change or, with several queries, until you decide.
     Held,

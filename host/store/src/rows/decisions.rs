@@ -3,12 +3,11 @@
 //! A parameter named `record` is the id of a ledger. `keys` are the digests of row keys, and `digests` those of the
 //! rows' values. `by` is the person who decides.
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::rows::RowsWait;
+use waybill_rules::verbs::RowsDecision;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -142,24 +141,6 @@ pub async fn unrecorded_deliveries(pool: &Pool, destination: Uuid) -> Result<Vec
     Ok(run!(pool, "unrecorded_deliveries", query.fetch_one)?.0.into_iter().map(Finding::into_phrase).collect())
 }
 
-/// What becomes of the rows of a delivery that is given up.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema, sqlx::Type)]
-#[serde(rename_all = "snake_case")]
-#[sqlx(type_name = "text", rename_all = "snake_case")]
-pub enum RowsDecision {
-    /// They go into the next file.
-    Owed,
-    /// Like `owed`, and the unconfirmed rows in the delivered files of an incomplete set are sent again too. Choose it only if
-    /// the partner discards those files. It needs the role `replacer`.
-    #[serde(alias = "all-owed")]
-    AllOwed,
-    /// They go into no file, because the partner has them in another way or does not need them.
-    #[serde(alias = "written-off")]
-    WrittenOff,
-    /// They are put on hold. Each is sent only once its values have changed, or a person decides to send it.
-    Held,
-}
-
 /// Sets whether the rows of this job's delivery go on hold if they become owed again. That keeps builds from taking
 /// them between the end of the delivery and a person's decision about them.
 pub async fn hold_rows_of(pool: &Pool, job: Uuid, holds: bool) -> Result<(), StoreError> {
@@ -182,11 +163,16 @@ pub async fn decide_rows_of(
     by: &str,
     reason: &str,
 ) -> Result<bool, StoreError> {
+    let decision = match decision {
+        RowsDecision::Owed | RowsDecision::AllOwed => "owed",
+        RowsDecision::WrittenOff => "written_off",
+        RowsDecision::Held => "held",
+    };
     let query = sqlx::query_scalar!(
         r#"-- store::decide_rows_of
            SELECT decide_rows_of($1, $2, $3, $4, $5) > 0 AS "answer!""#,
         job,
-        decision as _,
+        decision,
         only_stuck,
         by,
         reason

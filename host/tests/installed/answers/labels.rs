@@ -105,8 +105,8 @@ async fn no_row_is_retried_by_its_label_if_other_rows_of_its_file_have_none() ->
     acme.run("waybill job retry a --reason corrected").refuses(4, "NothingToRelease").says(4, &["Only some rows"]);
     acme.run("waybill job give-up a --rows owed --reason corrected").says(4, &["RowsRefused"]);
     acme.ok("waybill row resend acme 7 --reason 'found in the file'");
-    acme.ok("waybill job give-up a --rows written-off --reason 'resent by key'");
     acme.delivered("b").await?;
+    acme.ok("waybill job give-up a --rows written-off --reason 'resent by key'");
     assert_eq!(acme.server.read("/b.csv").unwrap(), b"7");
     Ok(())
 }

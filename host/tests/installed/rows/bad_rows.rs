@@ -81,13 +81,14 @@ async fn a_file_with_fewer_rows_than_selected_is_delivered_but_needs_attention_u
     acme.delivered("a").await?;
     acme.run("waybill job explain a").says(0, &["1 row fewer", "merges_rows"]);
     acme.run("waybill status").says(4, &["Incomplete: acme"]);
-    acme.ok("waybill row resend acme 2 --reason lacking; waybill job give-up a --rows written-off --reason compared");
+    acme.ok("waybill row resend acme 2 --reason lacking");
     host.stop();
     // The builder reports no rows for the next file, which has one.
     acme.edit(MANIFEST, "[builder]", "[builder]\nmerges_rows = true");
     acme.edit(MANIFEST, "[contract]", "[contract]\nempty = 'skip'");
     let _host = acme.serve(&["acme"]).await?;
     acme.explain(&acme.delivered("b").await?).says(0, &["selected 1 row"]);
+    acme.ok("waybill job give-up a --rows written-off --reason compared");
     assert_eq!(["a", "b"].map(|key| state(&acme, key)), ["delivered"; 2]);
     Ok(())
 }

@@ -123,3 +123,14 @@ async fn refusing_one_copy_of_a_file_does_not_resend_its_rows_while_the_other_is
     acme.run("waybill job explain a").says(0, &["waybill partner run acme"]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_edit_cannot_move_the_start_of_a_job_past_its_latest_time() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "").await?;
+    acme.host().await?.stop();
+    acme.ok("waybill job create --destination acme --key a --not-after 2998-01-01T00:00:00Z");
+    acme.run("waybill job edit a --version 1 --not-before 2999-01-01T00:00:00Z").says(4, &["NotChanged", "expire"]);
+    acme.ok("waybill job edit a --version 1 --not-before 2997-01-01T00:00:00Z");
+    acme.run("waybill job retry a --reason early").says(4, &["NotReplaceable", "in progress"]).omits(&["Unknown"]);
+    Ok(())
+}

@@ -63,7 +63,7 @@ async fn a_row_that_was_refused_twice_is_written_off_once() -> anyhow::Result<()
     let acme = ApiHost::of(bank("", "").await?, "").await?;
     acme.delivered("a").await?;
     refuse(&acme, "a", "PART", &[(1, "AC06"), (2, "AC04")]).await?;
-    acme.ok("waybill job retry a --only 2 --reason corrected; waybill job give-up a --rows written-off --reason old");
+    acme.ok("waybill job retry a --only 2 --reason corrected; waybill job give-up a --only 1 --reason old");
     assert_eq!(next_file(&acme, "b").await?, [2]);
     refuse(&acme, "b", "RJCT", &[]).await?;
     acme.until("waybill job explain b --json", r#""state": "contradicted""#).await?;

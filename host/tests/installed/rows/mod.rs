@@ -9,6 +9,7 @@ mod first_files;
 mod giving_up;
 mod keys;
 mod lists;
+mod lost_members;
 mod moving;
 mod ordinary;
 mod owed;
@@ -26,6 +27,7 @@ mod status;
 mod together;
 mod told;
 mod watermarks;
+mod write_off_groups;
 mod write_offs;
 
 use waybill_tests::{Process, SftpPartner};

@@ -4,6 +4,7 @@ use serde_json::json;
 use waybill_tests::sftp_partner::{DECIDED, KEEPS};
 use waybill_tests::{ApiHost, Process, SftpPartner};
 
+use super::write_off_groups::write_off_with_retried_rows;
 use super::{DESTINATIONS, MANIFEST, dump_while_stopped, ids, payments, sql};
 use crate::answers::{BY_FILE, answer, read_answers};
 use crate::database::recoveries::{recover, restore};
@@ -11,7 +12,7 @@ use crate::database::recoveries::{recover, restore};
 const READER: &str = "builtin = 'csv'\nname = 'out/*'\nunnamed_rows = 'accepted'";
 
 /// Twelve payments, in files of four.
-async fn payments_in_sets() -> anyhow::Result<SftpPartner> {
+pub(super) async fn payments_in_sets() -> anyhow::Result<SftpPartner> {
     let acme = payments(&[KEEPS], "once", "").await?;
     sql(&acme, "INSERT INTO source.payments SELECT generate_series(3, 12)");
     acme.edit(DESTINATIONS, "row_key =", "amount = 'amount'\nrow_key =");
@@ -66,11 +67,21 @@ async fn no_retry_is_advised_whose_file_would_fail_on_its_name() -> anyhow::Resu
     acme.run("waybill job retry mon --reason fixed").says(4, &["NotReplaceable", "{key}"]);
     let done = acme.ok("waybill job give-up mon --rows written-off --reason phoned --json").json();
     assert_eq!(done["plan"]["written_off"]["sums"][0]["amount"], "20");
+
+    // A piece that was refused as a whole can take its name again.
+    acme.ok("waybill answer add --job mon-p1 --result refused --reason phoned");
+    acme.until("waybill job explain mon-p1", "job settle mon-p1").await?;
+    assert!(acme.server.collect("/order-1.csv"));
+    acme.ok(&format!("waybill job settle mon-p1 --outcome not-delivered {DECIDED}"));
+    acme.run("waybill job explain mon-p1").says(0, &["keep its rows owed"]);
+    acme.ok("waybill job give-up mon-p1 --rows owed --reason removed");
+    acme.delivered("tue").await?;
+    assert_eq!(super::pieces::arrivals(&acme, [1, 2, 3]), [2, 1, 1]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn giving_up_a_run_names_the_rows_that_a_retry_will_still_send() -> anyhow::Result<()> {
+async fn the_write_off_of_a_run_covers_its_retried_rows_once_that_is_confirmed() -> anyhow::Result<()> {
     let acme = payments(&[KEEPS], "once", "").await?;
     sql(&acme, "INSERT INTO source.payments VALUES (3), (4)");
     acme.edit(
@@ -83,10 +94,8 @@ async fn giving_up_a_run_names_the_rows_that_a_retry_will_still_send() -> anyhow
     acme.delivered("a").await?;
     answer(&acme, "both", "file,row,result,reason\na-p1.csv,1,refused,\na-p2.csv,3,refused,\n").await?;
     acme.ok("waybill job retry a-p1 --reason fixed");
-    for still_owed in [1, 0] {
-        let plan = &acme.ok("waybill job give-up a --rows written-off --reason cash --json").json()["plan"];
-        assert_eq!([&plan["written_off"]["count"], &plan["still_owed"]["count"]], [1, still_owed]);
-    }
+    let plan = write_off_with_retried_rows(&acme, "a");
+    assert_eq!([&plan["written_off"]["count"], &plan["retried"]["count"]], [2, 1]);
     acme.becomes(&acme.create("b"), "Rejected").await?;
     assert_eq!(super::state(&acme, "b"), "nothing_to_send");
     Ok(())
@@ -100,14 +109,14 @@ async fn rows_that_were_refused_in_an_abandoned_set_still_need_a_decision() -> a
     sql(&acme, "INSERT INTO source.payments VALUES (13)");
     acme.create("a");
     acme.tells("a", "--file-removed").await?;
-    answer(&acme, "rows", "file,row,result,reason\na-1.csv,1,refused,closed\na-2.csv,5,refused,closed\n").await?;
     acme.ok("waybill job give-up a --rows written-off --reason 'paid by hand'");
+    answer(&acme, "rows", "file,row,result,reason\na-1.csv,1,refused,closed\na-2.csv,5,refused,closed\n").await?;
     acme.until("waybill status --json", "\"state\": \"rows_refused\"").await?;
 
     acme.ok("waybill job retry a/1 --reason fixed");
-    acme.run("waybill job give-up a/2 --rows written-off --reason 'paid by hand'").says(0, &["1 refused row"]);
     acme.delivered("b").await?;
     assert_eq!(ids(&acme, "b-1"), [1]);
+    acme.run("waybill job give-up a/2 --rows written-off --reason 'paid by hand'").says(0, &["1 refused row"]);
 
     // Refusals in several files are written off together, by giving the set up again.
     answer(&acme, "more", "file,row,result,reason\na-1.csv,2,refused,closed\na-2.csv,6,refused,closed\n").await?;

@@ -89,7 +89,7 @@ pub(super) async fn choose(pool: &Pool, record: &Record) -> Result<Choice, Opera
         None if for_files.is_some() => (Some(plans.give_up.clone()), dismissal),
         None => (way_out, dismissal),
     };
-    let for_obstacle = plans.for_obstacle().filter(|_| retries);
+    let for_obstacle = plans.for_obstacle((&record.job).into()).filter(|_| retries);
     next.retain(|step| !(for_obstacle.is_some() && step.action.as_ref().is_some_and(is_retry)));
     let (about, advice) = match for_set.or(for_files).or(for_obstacle) {
         Some(advice) => (record, Some(advice)),

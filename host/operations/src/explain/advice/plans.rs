@@ -1,11 +1,11 @@
 //! What the plans of a retry and a give-up say about a job, as advice.
 
 use waybill_rules::job::status::Status;
-use waybill_rules::verbs::{self, Arrival, Delivery, Obstacle, Plan};
+use waybill_rules::verbs::{self, Arrival, Delivery, Obstacle, Plan, Refusal};
 use waybill_store::Pool;
 
 use super::{Advice, is_retry};
-use crate::action::{Action, JobRef};
+use crate::action::{Action, JobRef, Outcome};
 use crate::error::OperationError;
 use crate::explain::{Reach, Record};
 use crate::standing::ACCEPTED_THEN_REFUSED;
@@ -76,16 +76,24 @@ impl Plans {
     }
 
     /// The advice if a retry would send nothing.
-    pub fn for_obstacle(&self) -> Option<Advice> {
+    pub fn for_obstacle(&self, job: JobRef) -> Option<Advice> {
         let why = *self.retry.as_ref().err()?;
+        let is_refused_whole = self.facts.named.refusal == Some(Refusal::WholeFile);
+        let action = match why {
+            Obstacle::NameUsed if is_refused_whole => {
+                Some(Action::Correct { job, attempt: None, to: Outcome::NotDelivered, is_refused: true })
+            }
+            Obstacle::Retired | Obstacle::NameUsed => Some(self.give_up.clone()),
+            _ => None,
+        };
         let advice = match why {
             Obstacle::Delivered => {
                 "The refused rows cannot be retried safely. Ask the partner which rows are missing, resend those by \
-                 key, and give up this job."
+                 key, and give up this job once they are delivered."
             }
             _ => wording::obstacle(why),
         };
-        Some((advice.to_owned(), matches!(why, Obstacle::Retired | Obstacle::NameUsed).then(|| self.give_up.clone())))
+        Some((advice.to_owned(), action))
     }
 
     /// What to advise in place of an action whose plan has a warning.
@@ -100,8 +108,7 @@ impl Plans {
             ("First settle whether the last file of its set has arrived.".to_owned(), Some(Action::Explain(set)))
         } else {
             let advice = "Rows were refused in several files of this incomplete set. To send them again, resume the \
-                 partner and retry each file. To write them off, give up the whole set twice: first for its unsent \
-                 rows and, once none of those is owed, for the refused rows.";
+                 partner and retry each file. To write them off with its unsent rows, give up the whole set.";
             (advice.to_owned(), None)
         })
     }

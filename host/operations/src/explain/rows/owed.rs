@@ -182,7 +182,7 @@ pub(super) fn step_to_send_rows_again(record: &Record) -> Option<Step> {
     if record.rows.as_ref().is_some_and(|rows| rows.is_before_loss) {
         return Some(Step::elsewhere(
             "Its rows may have been resent during the period lost in a database restore. Ask the partner which rows \
-             are missing, and resend those by key. Then give this job up and write off the rest.",
+             are missing, and resend those by key. Once those are delivered, give this job up and write off the rest.",
         ));
     }
     if record.was_accepted() {
@@ -323,12 +323,7 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
              they were canceled or put on hold, give up with `--rows owed`, so that they are sent if they come back.",
         )
     } else if record.rows_that_may_return() > 0 {
-        Step::new(
-            give_up,
-            "If the partner needs the missing rows now, make the query return them again. If they were canceled or \
-             put on hold, give up with `--rows owed`, so that they are sent if they come back. Write them off only if \
-             they must never be sent.",
-        )
+        Step::new(give_up, row_words::ADVICE_ON_MISSING_ROWS)
     } else if has(WhyOwed::Missing) {
         Step::new(
             give_up,
@@ -338,8 +333,8 @@ pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
     } else {
         Step::new(
             give_up,
-            "Compare the file with your database, and resend any missing rows by key. Then write off the \
-             difference. If the builder combines rows on purpose, set merges_rows = true under [builder] in \
+            "Compare the file with your database, and resend any missing rows by key. Once those are \
+             delivered, write off the difference. If the builder combines rows on purpose, set merges_rows = true under [builder] in \
              partner.toml.",
         )
     })

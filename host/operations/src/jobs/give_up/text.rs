@@ -1,27 +1,90 @@
 //! What a person is asked and told about the rows and files of a delivery that they give up.
 
 use waybill_rules::job::status::Status;
-use waybill_rules::verbs::Delivery;
+use waybill_rules::verbs::{Closing, Delivery, Obstacle, Rows, RowsDecision};
+use waybill_store::Pool;
 use waybill_store::answers::summaries::Standing;
 use waybill_store::order::ReleasedSerial;
-use waybill_store::rows::decisions::RowsDecision;
-use waybill_store::rows::owed::WhyOwed;
 
-use super::give_up_request::is_about_refusals;
-use crate::explain::Record;
+use crate::action::{Action, Input};
+use crate::error::OperationError;
+use crate::explain::{Record, Story, pieces};
 use crate::message::Message;
+use crate::row_words;
 use crate::verbs::wording;
 use crate::words::{bounded, counted};
 
 /// The most files that a sentence names.
 const MOST_NAMED: usize = 10;
 
-fn subject(found: &Record, facts: &Delivery) -> String {
-    let rows = facts.at_stake();
+/// Says why the delivery is not given up, with the figures and commands that the person needs next.
+pub async fn refusal(pool: &Pool, why: Obstacle, found: &Record, facts: &Delivery) -> OperationError {
+    let (job, text) = ((&found.job).into(), wording::obstacle(why));
+    let message = match (why, &found.conditions.pieces) {
+        (Obstacle::HasPieces, Some(all)) => return pieces::refusal_of_run(all),
+        (Obstacle::RowsUndecided, _) if facts.beneath.is_empty() || !facts.is_run => {
+            question(found, facts).text(" Choose with ").input(Input::Rows).text(".")
+        }
+        (Obstacle::RowsRefused, _) => Message::new(format!("Nothing was changed. {text} ")).action(Action::Retry(job)),
+        (Obstacle::RowsRetried, None) => {
+            let rows = wording::rows(&facts.retried());
+            Message::new(format!("Nothing was changed, because the write-off would include {rows}. {text}"))
+        }
+        (Obstacle::RowsWithdrawn, _) => {
+            let withdrawn = found.rows.as_ref().and_then(|rows| row_words::withdrawn(rows.owed.withdrawn));
+            Message::new(format!("Nothing was written off. {}", withdrawn.unwrap_or_default()))
+                .see(Action::Explain(job))
+        }
+        _ => {
+            let story = Box::pin(Story::read(pool, job)).await;
+            return story.map_or_else(|unreadable| unreadable, |story| wording::refusal(why, &story));
+        }
+    };
+    wording::refused(why, message)
+}
+
+/// The sentences that say what a step has done, or would do in a dry run.
+pub(super) fn result(
+    found: &Record,
+    facts: &Delivery,
+    closing: &Closing,
+    dry_run: bool,
+    released: Option<ReleasedSerial>,
+) -> String {
+    let resends_rows = closing.decision == Some(RowsDecision::AllOwed);
+    let has_rows = !(resends_rows && facts.unsent().is_empty());
+    let mut rows = closing.decision.filter(|_| has_rows).map_or_default(|decision| effect(found, facts, decision));
+    if closing.is_refusal {
+        let first = if dry_run {
+            "Nothing was changed. This would refuse the file."
+        } else {
+            "The file is refused, and will not be sent."
+        };
+        return format!("{first} The delivery needs attention until it is retried, or an operator gives it up.{rows}");
+    }
+    if closing.ends_delivery {
+        rows += &delivered_part(facts, resends_rows);
+    }
+    if let Some(pieces) = found.conditions.pieces.as_ref().filter(|_| !facts.named.has_only_stuck_rows()) {
+        rows = format!(" So far: {}. The rows of the other pieces are still owed.", pieces.in_short());
+    }
+    let first = match (found.job.status, closing.ends_delivery) {
+        _ if dry_run => "Nothing was changed. This would give the delivery up.",
+        (Status::Completed, _) => "The file remains recorded as delivered.",
+        (_, true) => "The delivery is given up, and no more of its files will be sent.",
+        (_, false) => "The set was already given up.",
+    };
+    let turn = released.map_or_default(|serial| format!(" Later jobs can continue.{}", serial_after(serial)));
+    format!("{first}{turn}{rows}{}", unexplained(found.family.standing(&found.job).as_ref()))
+}
+
+/// Names these rows of the delivery, which are refused ones if it has no others.
+fn subject(found: &Record, facts: &Delivery, rows: &Rows) -> String {
     if rows.is_empty() && !found.rows.as_ref().is_some_and(|rows| rows.owed.is_known) {
         return "the rows that are due".to_owned();
     }
-    counted(rows.count, if is_about_refusals(found, facts) { "refused row" } else { "row" }) + &wording::sums(&rows)
+    let are_refused = facts.unsent().is_empty() && !rows.is_empty();
+    counted(rows.count, if are_refused { "refused row" } else { "row" }) + &wording::sums(rows)
 }
 
 /// True if the job has not read all rows of its period, so that the ledger cannot pass them on to a later file.
@@ -36,9 +99,17 @@ pub(super) fn question(found: &Record, facts: &Delivery) -> Message {
     if has_unread_period(found) {
         return Message::new(format!("Nothing was changed. {UNREAD_PERIOD} To leave them unsent, use `written-off`."));
     }
-    let unconfirmed = &facts.named.rows.unconfirmed;
+    let (refused, unconfirmed) = (facts.refused(), &facts.named.rows.unconfirmed);
+    let refused_rows = counted(refused.count, "refused row") + &wording::sums(&refused);
+    let unnamed = unexplained(found.family.standing(&found.job).as_ref());
+    if facts.is_about_refusals() {
+        return Message::new(format!(
+            "Nothing was changed. Is the partner still owed {refused_rows}? If so, retry the delivery. Otherwise use \
+             `written-off` (for example, if they were paid by hand).{unnamed}"
+        ));
+    }
     let mut of_set = delivered_files(facts);
-    if !of_set.is_empty() && !unconfirmed.is_empty() && facts.at_stake().is_empty() {
+    if !of_set.is_empty() && !unconfirmed.is_empty() && facts.unsent().is_empty() {
         return Message::new(format!(
             "Nothing was changed.{of_set} Ask them whether they discard an incomplete set. If they do, use `all-owed`, \
              which sends the {} in that part again. Otherwise use `owed`, which sends none of them.",
@@ -52,13 +123,15 @@ pub(super) fn question(found: &Record, facts: &Delivery) -> Message {
             wording::rows(unconfirmed)
         );
     }
+    if !facts.is_run && !refused.is_empty() {
+        of_set += &format!(" Only `written-off` also covers its {refused_rows}.");
+    }
     Message::new(format!(
         "Nothing was changed. Is the partner still owed {}? Use `owed` to send them in the next file, \
          `written-off` to leave them unsent (for example, if they were paid by hand), or `held` to put them on \
-         hold{}.{of_set}{}",
-        subject(found, facts),
-        if is_released_by_change(found) { " until their values change" } else { "" },
-        unexplained(found.family.standing(&found.job).as_ref())
+         hold{}.{of_set}{unnamed}",
+        subject(found, facts, &facts.unsent()),
+        if is_released_by_change(found) { " until their values change" } else { "" }
     ))
 }
 
@@ -78,11 +151,12 @@ fn is_released_by_change(found: &Record) -> bool {
     found.conditions.keyed.filtered_queries() < 2
 }
 
-pub(super) fn effect(found: &Record, facts: &Delivery, decision: RowsDecision) -> String {
+fn effect(found: &Record, facts: &Delivery, decision: RowsDecision) -> String {
     let owed = found.rows.as_ref().map_or_default(|rows| rows.owed.clone());
-    let rows = subject(found, facts);
+    let covered = if decision == RowsDecision::WrittenOff { facts.at_stake() } else { facts.unsent() };
+    let rows = subject(found, facts, &covered);
     let mut text = match decision {
-        _ if facts.at_stake().is_empty() && !facts.delivered_files.is_empty() => return String::new(),
+        _ if covered.is_empty() && !facts.delivered_files.is_empty() => return String::new(),
         RowsDecision::Owed | RowsDecision::AllOwed | RowsDecision::Held if has_unread_period(found) => {
             return format!(" {UNREAD_PERIOD}");
         }
@@ -104,17 +178,17 @@ pub(super) fn effect(found: &Record, facts: &Delivery, decision: RowsDecision) -
             format!(" On hold until {decision}{change}: {rows}.")
         }
     };
-    if owed.counts.contains_key(&WhyOwed::OnItsWay) {
+    if !facts.unsent().is_empty() && !facts.named.rows.carried.is_empty() {
         text += " Some are in a later file, which may already have been sent.";
     }
     let taken: u64 = found.rows.iter().flat_map(|rows| &rows.queries).map(|one| one.taken).sum();
-    if found.job.status != Status::Completed && taken > facts.at_stake().count && facts.delivered_files.is_empty() {
+    if found.job.status != Status::Completed && taken > covered.count && facts.delivered_files.is_empty() {
         text += " Its other rows are not affected, and may have arrived in later files.";
     }
     if owed.surplus > 0 {
         text += &format!(" Still owed, because they were not in its file: {}.", counted(owed.surplus, "row"));
     }
-    text.extend(crate::row_words::withdrawn(owed.withdrawn).map(|sentence| format!(" {sentence}")));
+    text.extend(row_words::withdrawn(owed.withdrawn).map(|sentence| format!(" {sentence}")));
     if !owed.is_known {
         text += " The build was interrupted, so rows that it had not read still go into the next file.";
     }
@@ -135,7 +209,7 @@ fn delivered_files(facts: &Delivery) -> String {
 }
 
 /// What becomes of the delivered part of an incomplete set. It is empty, or begins with a blank.
-pub(super) fn delivered_part(facts: &Delivery, resends_rows: bool) -> String {
+fn delivered_part(facts: &Delivery, resends_rows: bool) -> String {
     let (files, unconfirmed) = (delivered_files(facts), &facts.named.rows.unconfirmed);
     let rows = wording::rows(unconfirmed);
     if files.is_empty() {
