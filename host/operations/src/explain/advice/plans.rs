@@ -113,10 +113,11 @@ impl Plans {
         })
     }
 
-    /// True if the action gives up a set too early. That is not possible while its last file may have arrived, and it
-    /// decides about refused rows only once the set is complete.
+    /// True if the action gives up a set too early. That is not possible while its last file may have arrived, and
+    /// refused rows are no reason for it while the rest of the set may still follow.
     pub fn bars(&self, action: &Action) -> bool {
-        let is_early = |last| last == Status::OutcomeUnknown || (self.whole_set.is_some() && last != Status::Completed);
+        let is_early =
+            |last: Status| last == Status::OutcomeUnknown || (self.whole_set.is_some() && !last.is_terminal());
         *action == self.give_up && self.last_file.is_some_and(is_early)
     }
 }

@@ -93,8 +93,10 @@ fn of_state(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
     {
         return Some(("Clear this up with the partner before you send anything again.".to_owned(), None));
     }
+    // Rows that were refused in a file of a set that was given up need their own decision.
     if record.conditions.set.as_ref().is_some_and(|set| set.has_begun && set.has_ended())
         && job.status != Status::OutcomeUnknown
+        && record.action_to_send_refused_rows().is_none()
     {
         let give_up = super::way_out(record).filter(|_| record.stops_its_set());
         return Some((file_set::PARTLY_DELIVERED.to_owned(), give_up));
