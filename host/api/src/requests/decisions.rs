@@ -47,24 +47,26 @@ impl Operation for ReconcileJob {
             reason: self.reason,
             evidence: self.evidence,
         };
-        let pending = jobs::prepare_decision(&context.pool, context.job(&self.job).await?, &request).await?;
-        pending.require_possible(self.outcome)?;
-        let decision = Decision::of(
-            context,
-            &pending,
-            jobs::reconciliation_consequence(&pending.record.job, self.outcome).to_owned(),
-        )
-        .await?;
-        if self.dry_run {
-            return Ok(decision.shown());
-        }
-        jobs::reconcile(&context.pool, &pending, self.outcome).await?;
-        Ok(decision.recorded(
-            "Reconciled",
-            (self.outcome == Outcome::NotDelivered).then_some(FailureReason::NotDelivered),
-            &[],
-        ))
+        let job = context.job(&self.job).await?;
+        let pending = Box::pin(jobs::prepare_decision(&context.pool, job, self.outcome, &request)).await?;
+        reconcile(context, &pending, self.outcome, self.dry_run).await
     }
+}
+
+pub(crate) async fn reconcile(
+    context: &Context,
+    pending: &jobs::PendingDecision,
+    outcome: Outcome,
+    dry_run: bool,
+) -> Result<Done<Decision>> {
+    let means = jobs::reconciliation_consequence(&pending.record.job, outcome).to_owned();
+    let decision = Decision::of(context, pending, means).await?;
+    if dry_run {
+        return Ok(decision.shown());
+    }
+    jobs::reconcile(&context.pool, pending, outcome).await?;
+    let failure = (outcome == Outcome::NotDelivered).then_some(FailureReason::NotDelivered);
+    Ok(decision.recorded("Reconciled", failure, &[]))
 }
 
 /// Correct a recorded outcome, once. No file is moved.
@@ -96,48 +98,63 @@ impl Operation for CorrectJob {
     };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let code = self.failure_reason.as_deref().map(failure_code).transpose().map_err(OperationError::invalid)?;
-        let conflict = |code, text| Err(OperationError::conflict(code, Message::new(text)));
-        let failure = match (read_job_tag(&self.if_match)?.1, self.to, code) {
-            (Status::Failed, Outcome::Completed, None) => None,
-            (Status::Completed, Outcome::NotDelivered, code) => code.or(Some(FailureReason::NotDelivered)),
-            (Status::Failed, Outcome::Completed, Some(_)) => {
-                return conflict("CodeWithoutFailure", "A completed job has no failure code; omit it.");
-            }
-            _ => {
-                return conflict(
-                    "NothingToCorrect",
-                    "A correction turns Completed into Failed, or Failed into Completed; nothing was changed.",
-                );
-            }
-        };
-        let corrected = failure.map_or(CorrectedOutcome::ToCompleted, CorrectedOutcome::ToFailed);
+        let corrected = self.corrected()?;
         let request = jobs::DecisionRequest {
             attempt: self.attempt,
             by: context.by(),
             reason: self.reason,
             evidence: self.evidence,
         };
-        let pending = jobs::prepare_decision(&context.pool, context.job(&self.job).await?, &request).await?;
-        pending.require_possible(self.to)?;
-        let mut decision =
-            Decision::of(context, &pending, jobs::correction_consequence(&pending.record, corrected)).await?;
-        if self.dry_run {
-            return Ok(decision.shown());
-        }
-        jobs::correct(&context.pool, &pending, corrected).await?;
-        let mut twice = Vec::new();
-        if failure.is_none() {
-            // The correction is written, so a failure to read must not look like a refusal.
-            if let Ok(rows) = of_job::read(&context.pool, decision.job).await {
-                twice = arrived_twice(&rows);
-                decision.keyed_rows = Some(rows).filter(|rows| !rows.queries.is_empty());
-            } else {
-                twice.push("Waybill could not check whether rows arrived twice; see the job's explanation.".to_owned());
-            }
-        }
-        Ok(decision.recorded("Corrected", failure, &twice))
+        let job = context.job(&self.job).await?;
+        let pending = Box::pin(jobs::prepare_decision(&context.pool, job, self.to, &request)).await?;
+        correct(context, &pending, corrected, self.dry_run).await
     }
+}
+
+impl CorrectJob {
+    /// The outcome that the request's fields ask for.
+    pub(crate) fn corrected(&self) -> Result<CorrectedOutcome> {
+        let code = self.failure_reason.as_deref().map(failure_code).transpose().map_err(OperationError::invalid)?;
+        let conflict = |code, text| Err(OperationError::conflict(code, Message::new(text)));
+        match (read_job_tag(&self.if_match)?.1, self.to, code) {
+            (Status::Failed, Outcome::Completed, None) => Ok(CorrectedOutcome::ToCompleted),
+            (Status::Completed, Outcome::NotDelivered, code) => {
+                Ok(CorrectedOutcome::ToFailed(code.unwrap_or(FailureReason::NotDelivered)))
+            }
+            (Status::Failed, Outcome::Completed, Some(_)) => {
+                conflict("CodeWithoutFailure", "A completed job has no failure code; omit it.")
+            }
+            _ => conflict(
+                "NothingToCorrect",
+                "A correction turns Completed into Failed, or Failed into Completed; nothing was changed.",
+            ),
+        }
+    }
+}
+
+pub(crate) async fn correct(
+    context: &Context,
+    pending: &jobs::PendingDecision,
+    corrected: CorrectedOutcome,
+    dry_run: bool,
+) -> Result<Done<Decision>> {
+    let mut decision = Decision::of(context, pending, jobs::correction_consequence(&pending.record, corrected)).await?;
+    if dry_run {
+        return Ok(decision.shown());
+    }
+    jobs::correct(&context.pool, pending, corrected).await?;
+    if let CorrectedOutcome::ToFailed(failure) = corrected {
+        return Ok(decision.recorded("Corrected", Some(failure), &[]));
+    }
+    // The correction is written, so a failure to read must not look like a refusal.
+    let twice = if let Ok(rows) = of_job::read(&context.pool, decision.job).await {
+        let twice = arrived_twice(&rows);
+        decision.keyed_rows = Some(rows).filter(|rows| !rows.queries.is_empty());
+        twice
+    } else {
+        vec!["Waybill could not check whether rows arrived twice; see the job's explanation.".to_owned()]
+    };
+    Ok(decision.recorded("Corrected", None, &twice))
 }
 
 /// Parses a failure code, and accepts only those that an authorized attempt can have.

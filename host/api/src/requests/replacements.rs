@@ -4,7 +4,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_operations::{OperationError, destinations, jobs, words};
+use waybill_operations::{JobRef, OperationError, destinations, jobs, words};
 use waybill_rules::access::AccessRole;
 use waybill_store::{self as store, Timestamp};
 
@@ -63,36 +63,39 @@ impl Operation for ReplaceJob {
         Route { status: 201, ..Route::post("job.replace", "/jobs/{job}/replacements", AccessRole::Replacer) };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        self.replace(context, false).await
+        let job = context.job(&self.job).await?;
+        Ok(Replacement::done(job, Box::pin(jobs::replace(&context.pool, job, self.terms(context, false))).await?))
     }
 }
 
 impl ReplaceJob {
-    pub(crate) async fn replace(self, context: &Context, dry_run: bool) -> Result<Done<Replacement>> {
-        let job = context.job(&self.job).await?;
-        let request = jobs::ReplaceRequest {
+    pub(crate) fn terms(&self, context: &Context, dry_run: bool) -> jobs::ReplaceRequest {
+        jobs::ReplaceRequest {
             dry_run,
             by: context.by(),
-            reason: self.reason,
-            cannot_upload: self.cannot_upload,
-            overwrite_agreement: self.overwrite_agreement,
+            reason: self.reason.clone(),
+            cannot_upload: self.cannot_upload.clone(),
+            overwrite_agreement: self.overwrite_agreement.clone(),
             file_removed: self.file_removed,
             only_if_unsent: self.only_if_unsent,
             only_if_settled: self.only_if_settled,
             build_anew: self.build_anew,
-        };
-        let made = Box::pin(jobs::replace(&context.pool, job, request)).await?;
-        let open_attempts = made.open_attempts.iter().map(|open| open.attempt).collect();
-        let about = Replacement {
+        }
+    }
+}
+
+impl Replacement {
+    pub(crate) fn done(asked_for: JobRef, made: jobs::Replacement) -> Done<Self> {
+        let about = Self {
             job: made.original,
-            tenant: job.tenant,
-            asked_for: job.id,
+            tenant: asked_for.tenant,
+            asked_for: asked_for.id,
             replacement: made.id,
             delivery_key: made.delivery_key,
-            open_attempts,
+            open_attempts: made.open_attempts.iter().map(|open| open.attempt).collect(),
             notes: made.notes,
         };
-        Ok(Done::new("Created", made.sentence, about))
+        Done::new("Created", made.sentence, about)
     }
 }
 

@@ -35,9 +35,21 @@ impl Operation for ResendJob {
         Route { status: 201, ..Route::post("job.resend", "/jobs/{job}/resends", AccessRole::Replacer) };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let Self { job, reason, name, file, anyway } = self;
-        let request = jobs::ResendRequest { by: context.by(), reason: reason.0, name, file, anyway };
-        let (created, sentence) = Box::pin(jobs::resend(&context.pool, context.job(&job).await?, request)).await?;
+        let job = context.job(&self.job).await?;
+        let (created, sentence) = Box::pin(jobs::resend(&context.pool, job, self.terms(context))).await?;
         Ok(Done::new("Created", sentence, created))
+    }
+}
+
+impl ResendJob {
+    pub(crate) fn terms(&self, context: &Context) -> jobs::ResendRequest {
+        let Self { reason, name, file, anyway, .. } = self;
+        jobs::ResendRequest {
+            by: context.by(),
+            reason: reason.0.clone(),
+            name: name.clone(),
+            file: file.clone(),
+            anyway: *anyway,
+        }
     }
 }

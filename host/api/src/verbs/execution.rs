@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
-use waybill_operations::explain::{DeliveryState, Record, Story};
-use waybill_operations::verbs::wording;
+use waybill_operations::explain::{DeliveryState, Record};
+use waybill_operations::verbs::{refusal, wording};
 use waybill_operations::{Action, JobRef, Message, OperationError, command_line, jobs, words};
 use waybill_rules::verbs::{Obstacle, Plan, Step};
 use waybill_store::audit;
@@ -127,11 +127,19 @@ pub(crate) fn confirmed_code(facts: &Value, confirm: Option<&str>, in_words: &st
 /// Runs a request as a step of a plan. Unless it is a dry run, the audit has it as if the caller had sent it.
 pub(super) async fn take<O: Operation>(context: &Context, request: O) -> Result<Done<Fields>> {
     let input = serde_json::to_value(&request)?;
-    audited::<O, _>(context, input, Box::pin(request.run(context))).await
+    with_audit::<O, _>(context, input, Box::pin(request.run(context))).await
 }
 
-/// Carries out a step. Unless it is a dry run, the audit has it as the request `O` with this input, as a recovery expects.
-pub(super) async fn audited<O: Operation, A: Serialize>(
+/// Carries out a step. Unless it is a dry run, the audit has it as this narrower request, which a recovery expects.
+pub(super) async fn audited<O: Operation + Sync, A: Serialize>(
+    context: &Context,
+    request: &O,
+    step: impl Future<Output = Result<A>>,
+) -> Result<Done<Fields>> {
+    with_audit::<O, A>(context, serde_json::to_value(request)?, step).await
+}
+
+async fn with_audit<O: Operation, A: Serialize>(
     context: &Context,
     input: Value,
     step: impl Future<Output = Result<A>>,
@@ -179,6 +187,6 @@ pub(super) async fn planned(
 ) -> Result<Plan> {
     match plan {
         Ok(plan) => Ok(plan),
-        Err(why) => Err(wording::refusal(why, &Box::pin(Story::read(&context.pool, (&record.job).into())).await?)),
+        Err(why) => Err(refusal(&context.pool, why, record).await),
     }
 }

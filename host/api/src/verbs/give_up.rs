@@ -156,7 +156,7 @@ impl GiveUp {
                 let by = request.by(context);
                 let writing = give_up::take(&context.pool, delivery, (&step, closing), by.as_ref());
                 let writing = Box::pin(async { writing.await.map(holds::done) });
-                audited::<GiveUpJob, _>(context, serde_json::to_value(&request)?, writing).await
+                audited(context, &request, writing).await
             } else {
                 Self::leave_as_it_is(context, &step, reason.clone(), dry_run).await
             };

@@ -6,18 +6,54 @@ use serde_json::json;
 use uuid::Uuid;
 use waybill_operations::explain::{DeliveryState, Reach, Record};
 use waybill_operations::rows::{self, Selection};
-use waybill_operations::{Action, JobRef, Message, OperationError, jobs, words};
+use waybill_operations::verbs::refusal;
+use waybill_operations::{JobRef, Message, OperationError, jobs, words};
 use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Status;
-use waybill_rules::verbs::{self, Delivery, Effect, Obstacle, Plan, Rows, Step};
+use waybill_rules::verbs::{self, Delivery, Effect, File, Plan, Refused, Rows, Statements, Step};
 
-use super::execution::{self, Execution, Fields, Performed, answer, take};
+use super::execution::{self, Execution, Fields, Performed, answer, audited, take};
 use crate::operation::{Context, Operation, Result};
 use crate::requests::fields::{Done, Words};
-use crate::requests::replacements::ReplaceJob;
+use crate::requests::replacements::{ReplaceJob, Replacement};
 use crate::requests::resends::ResendJob;
 use crate::requests::rows::{MOST_BODY_BYTES, ReleaseRows};
 use crate::route::Route;
+
+/// What was read about a delivery for its plan.
+struct Subject {
+    record: Record,
+    facts: Delivery,
+    /// The records of the other files in the facts.
+    others: Vec<Record>,
+}
+
+impl Subject {
+    async fn read(context: &Context, record: Record, reach: Reach, selected: Option<&[Uuid]>) -> Result<Self> {
+        let (facts, others) = Box::pin(record.facts_of_rows(&context.pool, reach, selected)).await?;
+        Ok(Self { record, facts, others })
+    }
+
+    /// The first file that fits, or else the named one.
+    fn file(&self, fits: impl Fn(&File) -> bool) -> (&Record, &File) {
+        let file = self.facts.files().find(|file| fits(file)).unwrap_or(&self.facts.named);
+        (self.others.iter().find(|other| other.job.id == file.job).unwrap_or(&self.record), file)
+    }
+
+    /// Turns a refusal into words, and names its file if the delivery has several.
+    async fn planned(&self, context: &Context, plan: std::result::Result<Plan, Refused>) -> Result<Plan> {
+        let Refused { why, file: job } = match plan {
+            Ok(plan) => return Ok(plan),
+            Err(refused) => refused,
+        };
+        let (record, file) = self.file(|file| Some(file.job) == job);
+        let mut error = refusal(&context.pool, why, record).await;
+        if let (OperationError::Refused(refusal), Some(_), 2..) = (&mut error, job, self.others.len()) {
+            refusal.message.0.splice(0..0, Message::new(format!("{}: ", words::bounded(&file.name, 200))).0);
+        }
+        Err(if job.is_some() { error.with("job", file.replacing.original.to_string()) } else { error })
+    }
+}
 
 /// Retry the refused or undelivered parts of a file, set or run.
 ///
@@ -80,17 +116,15 @@ impl Operation for Retry {
         )
         .await?;
         let selected = selection.as_ref().map(Selection::ids);
-        let facts = Box::pin(record.facts_of_rows(&context.pool, Reach::TroubledPieces, selected.as_deref())).await?;
-        let plan = if selection.is_some() { verbs::retry_rows(&facts) } else { verbs::retry(&facts, self.build_anew) };
-        // That refusal names the earlier retry which is under way.
-        let is_being_retried = record.job.replaces.is_some() || record.delivery().job != record.job.id;
-        if plan == Err(Obstacle::UnderWay) && is_being_retried && !facts.is_run {
-            self.replacement(record.job.id, true)?.replace(context, true).await?;
-        }
-        let mut plan = execution::planned(context, &record, plan).await?;
+        let subject = Subject::read(context, record, Reach::TroubledPieces, selected.as_deref()).await?;
+        let plan = match selection {
+            Some(_) => verbs::retry_rows(&subject.facts).map_err(Refused::from),
+            None => verbs::retry(&subject.facts, self.statements(context, &subject.record, true).await?),
+        };
+        let mut plan = subject.planned(context, plan).await?;
         if let Some(selection) = &selection {
             let limits = "Single rows can be retried only while the partner's refusal of them awaits a decision.";
-            selection.require_covered(&context.pool, &plan, (&record.job).into(), limits).await?;
+            selection.require_covered(&context.pool, &plan, (&subject.record.job).into(), limits).await?;
         }
         rows::count_refusals_in(&context.pool, &mut plan).await?;
         if self.has_statements() && !plan.steps.iter().any(|step| step.effect.creates_job()) {
@@ -98,7 +132,7 @@ impl Operation for Retry {
                 "refused rows are sent with the next file, so this creates no job; give only a reason",
             ));
         }
-        Box::pin(self.carry_out(context, &record, plan, true)).await
+        Box::pin(self.carry_out(context, &subject, plan, true)).await
     }
 }
 
@@ -111,22 +145,31 @@ impl Retry {
             || self.build_anew
     }
 
+    async fn statements(&self, context: &Context, record: &Record, only_if_settled: bool) -> Result<Statements> {
+        let terms = self.replacement(record.job.id, only_if_settled)?.terms(context, true);
+        terms.statements(&context.pool, &record.job).await
+    }
+
     async fn carry_out(
         &self,
         context: &Context,
-        record: &Record,
+        subject: &Subject,
         plan: Plan,
         only_if_settled: bool,
     ) -> Result<Done<Performed>> {
-        let mut execution = Execution::begin(plan, self.confirm.as_deref(), self.dry_run)?;
-        for step in execution.steps().iter().filter(|_| !self.dry_run && !execution.has_one_step()) {
-            self.take(context, record, step, only_if_settled, true)
-                .await
-                .map_err(|error| execution.interrupted(step, error))?;
+        let (mut execution, record) = (Execution::begin(plan, self.confirm.as_deref(), self.dry_run)?, &subject.record);
+        // Only the ledger can tell whether it accepts these steps, so all are tried before any is taken.
+        let is_tried = |step: &&Step| !(step.effect.creates_job() || self.dry_run || execution.has_one_step());
+        for step in execution.steps().iter().filter(is_tried) {
+            self.mark_rows(context, record, step, true).await.map_err(|error| execution.interrupted(step, error))?;
         }
         for step in execution.steps() {
-            let sentence =
-                execution.note(&step, self.take(context, record, &step, only_if_settled, self.dry_run).await)?;
+            let done = if step.effect.creates_job() {
+                Box::pin(self.replace(context, subject, &step, only_if_settled)).await
+            } else {
+                self.mark_rows(context, record, &step, self.dry_run).await
+            };
+            let sentence = execution.note(&step, done)?;
             let notes = ["notes", "left_out"]
                 .into_iter()
                 .filter_map(|name| execution.about.more.get(name)?.as_array())
@@ -145,45 +188,42 @@ impl Retry {
         Ok(execution.finish())
     }
 
-    async fn take(
+    async fn mark_rows(&self, context: &Context, record: &Record, step: &Step, dry_run: bool) -> Result<Done<Fields>> {
+        let request = ReleaseRows {
+            refused: step.effect == Effect::SendRefusedRows,
+            only_own_file: step.effect != Effect::SendRowsAgain || !record.is_in_set(),
+            selected: Some(step.rows.ids.clone()).filter(|ids| !ids.is_empty()),
+            ..release_of(record, step.subject, execution::reason(self.reason.as_ref(), self.dry_run)?, dry_run)
+        };
+        take(context, request).await
+    }
+
+    async fn replace(
         &self,
         context: &Context,
-        record: &Record,
+        subject: &Subject,
         step: &Step,
         only_if_settled: bool,
-        dry_run: bool,
     ) -> Result<Done<Fields>> {
-        let reason = execution::reason(self.reason.as_ref(), self.dry_run)?;
-        match (step.effect, dry_run) {
-            (Effect::BuildForApproval, _) => {
-                // In the released form of this answer, `job` is the new job, and not the original.
-                let tried = self.replacement(step.subject, only_if_settled)?.replace(context, true).await?.about;
-                if dry_run {
-                    return answer("DryRun", "", json!({ "delivery_key": tried.delivery_key, "notes": tried.notes }));
-                }
-                let made = take(context, self.replacement(step.subject, only_if_settled)?).await?.about;
-                let sentence = format!("The new job has the same delivery key, {}.", tried.delivery_key);
-                answer(
-                    "Created",
-                    &sentence,
-                    json!({ "job": made.get("replacement"), "delivery_key": tried.delivery_key, "notes": tried.notes }),
-                )
-            }
-            (Effect::SendRowsOfRefusedFile | Effect::SendRefusedRows | Effect::SendRowsAgain, _) => {
-                let request = ReleaseRows {
-                    refused: step.effect == Effect::SendRefusedRows,
-                    only_own_file: step.effect != Effect::SendRowsAgain || !record.is_in_set(),
-                    selected: Some(step.rows.ids.clone()).filter(|ids| !ids.is_empty()),
-                    ..release_of(record, step.subject, reason, dry_run)
-                };
-                take(context, request).await
-            }
-            (_, true) => {
-                let tried = self.replacement(step.subject, only_if_settled)?.replace(context, true).await?.about;
-                answer("DryRun", "", json!({ "job": tried.job, "notes": tried.notes }))
-            }
-            (_, false) => take(context, self.replacement(step.subject, only_if_settled)?).await,
+        let request = self.replacement(step.subject, only_if_settled)?;
+        let (file, terms) = (subject.file(|file| file.name == step.name), request.terms(context, self.dry_run));
+        let writing = Box::pin(jobs::create_replacement(&context.pool, file, terms));
+        let is_for_approval = step.effect == Effect::BuildForApproval;
+        if self.dry_run {
+            let jobs::Replacement { original, delivery_key, notes, .. } = writing.await?;
+            let subject =
+                if is_for_approval { ("delivery_key", json!(delivery_key)) } else { ("job", json!(original)) };
+            return answer("DryRun", "", json!({ subject.0: subject.1, "notes": notes }));
         }
+        let asked_for = JobRef { tenant: context.tenant, id: step.subject };
+        let done = audited(context, &request, async { Ok(Replacement::done(asked_for, writing.await?)) }).await?;
+        if !is_for_approval {
+            return Ok(done);
+        }
+        // In the released form of this answer, `job` is the new job, and not the original.
+        let [job, notes] = ["replacement", "notes"].map(|field| done.about.get(field));
+        let sentence = format!("The new job has the same delivery key, {}.", step.name);
+        answer("Created", &sentence, json!({ "job": job, "delivery_key": step.name, "notes": notes }))
     }
 
     fn replacement(&self, job: Uuid, only_if_settled: bool) -> Result<ReplaceJob> {
@@ -221,14 +261,15 @@ fn release_of(record: &Record, job: Uuid, reason: Words, dry_run: bool) -> Relea
 }
 
 /// Sends the rows of a delivered file again, with the values that they have when the next file is built.
-async fn resend_rows(context: &Context, record: &Record, facts: &Delivery, retry: &Retry) -> Result<Done<Performed>> {
+async fn resend_rows(context: &Context, subject: &Subject, retry: &Retry) -> Result<Done<Performed>> {
+    let Subject { record, facts, .. } = subject;
     let reason = execution::reason(retry.reason.as_ref(), retry.dry_run)?;
     let count = Box::pin(release_of(record, record.job.id, reason, true).run(context)).await?.about.released;
     // The file's sums would be wrong for a part of its rows.
     let rows =
         Some(facts.named.contents.clone()).filter(|all| all.count == count).unwrap_or_else(|| Rows::counted(count));
     let plan = execution::planned(context, record, verbs::resend_rows(facts, rows, record.is_accepted())).await?;
-    Box::pin(retry.carry_out(context, record, plan, false)).await
+    Box::pin(retry.carry_out(context, subject, plan, false)).await
 }
 
 /// Resend a file that has arrived, or may have.
@@ -306,26 +347,21 @@ impl Operation for Resend {
         if let Some(name) = &file {
             record = jobs::record(pool, (&jobs::file_of(pool, &record.job, name).await?).into()).await?;
         }
-        let mut facts = Box::pin(record.facts(pool, Reach::OwnFiles)).await?;
+        let mut subject = Subject::read(context, record, Reach::OwnFiles, None).await?;
         if file.is_some() {
-            facts.named.contents = record.own_contents();
+            subject.facts.named.contents = subject.record.own_contents();
         }
-        let plan = verbs::resend(&facts, anyway && name.is_none() && file.is_none(), build_anew);
-        if !plan.has(Effect::SendCopy) {
-            return Box::pin(retry.carry_out(context, &record, plan, false)).await;
-        } else if build_anew && name.is_none() && file.is_none() && record.can_resend_rows() {
-            return Box::pin(resend_rows(context, &record, &facts, &retry)).await;
-        } else if build_anew
+        let (record, is_whole) = (&subject.record, name.is_none() && file.is_none());
+        let statements = retry.statements(context, record, false).await?;
+        let wants_rows = build_anew
             && record.job.status == Status::Completed
-            && !(Retry { build_anew: false, ..retry.clone() }).has_statements()
-        {
-            let text = "Nothing was changed. Rows can be resent only for a whole file or set that the partner has not \
-                 refused, and whose rows still count as sent by it.";
-            return Err(OperationError::conflict(
-                "RowsMovedOn",
-                Message::new(text).see(Action::Explain((&record.job).into())),
-            ));
-        } else if retry.has_statements() {
+            && !(Retry { build_anew: false, ..retry.clone() }).has_statements();
+        if let Some(plan) = verbs::replace_missing(&subject.facts, statements).filter(|_| anyway && is_whole) {
+            let plan = subject.planned(context, plan).await?;
+            return Box::pin(retry.carry_out(context, &subject, plan, false)).await;
+        } else if build_anew && is_whole && record.can_resend_rows() {
+            return Box::pin(resend_rows(context, &subject, &retry)).await;
+        } else if retry.has_statements() && !wants_rows {
             return Err(OperationError::invalid(
                 "the options for an unknown outcome need `anyway`, and a file whose outcome is unknown",
             ));
@@ -333,20 +369,17 @@ impl Operation for Resend {
             // If the file is not delivered, the name must be unambiguous. This call refuses it otherwise.
             context.job(&retry.job).await?;
         }
-        let plan = Plan { earlier_copies: waybill_store::verbs::copies(pool, record.job.id).await?, ..plan };
+        let reason = execution::reason(retry.reason.as_ref(), dry_run)?;
+        let request = ResendJob { job: record.job.id.to_string(), reason, name, file, anyway };
+        let planning = jobs::plan_copy(pool, (record, &subject.facts), request.terms(context), wants_rows);
+        let (plan, new) = Box::pin(planning).await?;
         let mut execution = Execution::begin(plan, retry.confirm.as_deref(), dry_run)?;
-        let (job, reason) = (JobRef::from(&record.job), execution::reason(retry.reason.as_ref(), dry_run)?);
-        if dry_run {
-            jobs::prepare_resend(
-                pool,
-                job,
-                jobs::ResendRequest { by: context.by(), reason: reason.0, name, file, anyway },
-            )
-            .await?;
-            jobs::require_resendable(pool, job).await?;
-        } else if let Some(step) = execution.steps().first() {
-            let sentence = execution
-                .note(step, take(context, ResendJob { job: job.id.to_string(), reason, name, file, anyway }).await)?;
+        if let Some(step) = execution.steps().first().filter(|_| !dry_run) {
+            let writing = async {
+                let (created, sentence) = jobs::create_copy(pool, context.tenant, &new).await?;
+                Ok(Done::new("Created", sentence, created))
+            };
+            let sentence = execution.note(step, audited(context, &request, Box::pin(writing)).await)?;
             execution.lines.push(sentence);
         }
         Ok(execution.finish())

@@ -10,9 +10,9 @@ use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Role;
 use waybill_rules::verbs;
 
-use super::execution::{self, Execution, Performed, take};
+use super::execution::{self, Execution, Performed, audited};
 use crate::operation::{Context, Operation, Result};
-use crate::requests::decisions::{CorrectJob, ReconcileJob};
+use crate::requests::decisions::{self, CorrectJob, ReconcileJob};
 use crate::requests::fields::{Done, job_tag};
 use crate::route::Route;
 
@@ -58,22 +58,28 @@ impl Operation for Settle {
         let Self { outcome, attempt, anyway, failure_reason, dry_run, .. } = self.clone();
         // After a restore, a recorded failure is not final: a retry that delivered the file may have been lost.
         let anyway = anyway || record.key_in_doubt();
-        let plan = verbs::settle(&facts, outcome == Outcome::Completed, anyway || dry_run);
+        let plan_with = |anyway| verbs::settle(&facts, outcome == Outcome::Completed, anyway, attempt.is_some());
+        let plan = plan_with(anyway || dry_run);
         let mut execution =
             Execution::begin(execution::planned(context, &record, plan).await?, self.confirm.as_deref(), dry_run)?;
         let [reason, evidence] = [self.reason, self.evidence]
             .map(|words| words.or(dry_run.then(|| "a dry run".to_owned())).unwrap_or_default());
-        let job = record.job.id.to_string();
+        let words =
+            jobs::DecisionRequest { attempt, by: context.by(), reason: reason.clone(), evidence: evidence.clone() };
+        let pending = jobs::PendingDecision::new(record, &words)?;
+        let (record, job) = (&pending.record, pending.record.job.id.to_string());
         let done = if facts.named.recorded_outcome.is_some() {
             let if_match = job_tag(0, record.job.status.as_str());
-            take(context, CorrectJob { job, if_match, to: outcome, failure_reason, attempt, reason, evidence, dry_run })
-                .await
+            let request = CorrectJob { job, if_match, to: outcome, failure_reason, attempt, reason, evidence, dry_run };
+            let writing = Box::pin(decisions::correct(context, &pending, request.corrected()?, dry_run));
+            audited(context, &request, writing).await
         } else if failure_reason.is_some() {
             Err(OperationError::invalid("a failure code is only for a job that is recorded as delivered"))
         } else {
-            take(context, ReconcileJob { job, outcome, attempt, reason, evidence, dry_run }).await
+            let writing = Box::pin(decisions::reconcile(context, &pending, outcome, dry_run));
+            audited(context, &ReconcileJob { job, outcome, attempt, reason, evidence, dry_run }, writing).await
         };
-        if verbs::settle(&facts, outcome == Outcome::Completed, anyway).is_err() {
+        if plan_with(anyway).is_err() {
             execution.lines.push(wording::obstacle(verbs::Obstacle::OppositeRecorded).to_owned());
         }
         let owed = &execution.about.plan.sent;

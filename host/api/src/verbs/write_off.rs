@@ -32,7 +32,7 @@ impl GiveUp {
         }
         let pool = &context.pool;
         jobs::require_not_in_recovery_mode(pool, &record.job).await?;
-        let facts = record.facts_of_rows(pool, Reach::OpenPieces, Some(&selection.ids())).await?;
+        let (facts, _) = record.facts_of_rows(pool, Reach::OpenPieces, Some(&selection.ids())).await?;
         let plan = verbs::write_off_rows(&facts);
         selection.require_covered(pool, &plan, (&record.job).into(), LIMITS).await?;
         if facts.named.refusal == Some(Refusal::WholeFile) && !facts.named.rows.refused.is_empty() {

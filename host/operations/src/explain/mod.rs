@@ -193,7 +193,7 @@ pub struct Record {
     purged_at: Option<store::Timestamp>,
     destination: Option<DestinationState>,
     /// The destination's time zone, or UTC.
-    zone: Zone,
+    pub(crate) zone: Zone,
     /// How a command names the job's tenant. `None` if there is only one.
     tenant_option: Option<String>,
     /// Who disabled the destination and why, if it is disabled.
@@ -222,6 +222,14 @@ impl Record {
 
     pub(crate) const fn is_purged(&self) -> bool {
         self.purged_at.is_some()
+    }
+
+    pub(crate) const fn purged_at(&self) -> Option<store::Timestamp> {
+        self.purged_at
+    }
+
+    pub(crate) const fn risk_of_replacing(&self) -> Option<&'static str> {
+        self.risk_of_replacing
     }
 
     /// The first thing that a queued job waits for.

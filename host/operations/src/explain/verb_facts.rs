@@ -6,12 +6,13 @@ use waybill_rules::answers::AnswerResult;
 use waybill_rules::file_set::FileSet;
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::status::Status;
-use waybill_rules::verbs::{Delivery, Ending, File, Refusal, Rows, Stakes, Sum};
+use waybill_rules::policy::Conditions;
+use waybill_rules::verbs::{Delivery, Ending, File, FoundFile, Refusal, Replacing, Rows, Stakes, Sum};
 use waybill_store::owed::problems::FileState;
 use waybill_store::rows::of_job::FateOfRows;
 use waybill_store::{self as store, Pool, RegisteredTerms, StoreError};
 
-use super::{AnswerKind, DeliveryState, Record, file_set, held, kept_file, partly_accepted};
+use super::{AnswerKind, DeliveryState, Record, SeenKind, file_set, held, kept_file, partly_accepted};
 
 /// How much of a delivery is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,32 +38,32 @@ impl Reach {
 
 impl Record {
     pub async fn facts(&self, pool: &Pool, reach: Reach) -> Result<Delivery, StoreError> {
-        Box::pin(self.facts_of_rows(pool, reach, None)).await
+        Ok(Box::pin(self.facts_of_rows(pool, reach, None)).await?.0)
     }
 
-    /// With a selection, the facts have only those rows.
+    /// With a selection, the facts have only those rows. Also returns the records of the other files in the facts.
     pub async fn facts_of_rows(
         &self,
         pool: &Pool,
         reach: Reach,
         selected: Option<&[Uuid]>,
-    ) -> Result<Delivery, StoreError> {
+    ) -> Result<(Delivery, Vec<Self>), StoreError> {
         let (job, set) = (&self.job, self.conditions.set.as_ref());
         let terms = store::registered_terms(pool, TenantId(job.tenant), DestinationId(job.destination)).await?;
         let mut ids = self.related_files(pool, reach).await?;
         let has_more = self.conditions.pieces.is_some() && ids.len() > reach.most_pieces().into();
         ids.truncate(ids.len() - usize::from(has_more));
-        let mut beneath = Vec::new();
+        let (mut beneath, mut others) = (Vec::new(), Vec::new());
         for id in ids {
             let Some(other) = store::find_job(pool, id).await? else { continue };
-            beneath.push(
-                Box::pin(Self::read_alone(pool, other)).await?.file(pool, terms.as_ref(), reach, selected).await?,
-            );
+            let other = Box::pin(Self::read_alone(pool, other)).await?;
+            beneath.push(other.file(pool, terms.as_ref(), reach, selected).await?);
+            others.push(other);
         }
         let is_member = set.is_some_and(FileSet::is_member);
         let siblings = if is_member { std::mem::take(&mut beneath) } else { Vec::new() };
         let is_enabled = self.destination.as_ref().is_some_and(|state| state.enabled);
-        Ok(Delivery {
+        let delivery = Delivery {
             named: self.file(pool, terms.as_ref(), reach, selected).await?,
             beneath,
             has_more,
@@ -85,7 +86,8 @@ impl Record {
                 None
             },
             retried_in_other_group: Rows::default(),
-        })
+        };
+        Ok((delivery, others))
     }
 
     /// The pieces of its run, with one more if there are too many, or the other files of its set that are missing or refused.
@@ -126,7 +128,7 @@ impl Record {
             arrival: self.family.facts().arrival(is_in_doubt),
             recorded_outcome: matches!(job.status, Status::Completed | Status::Failed)
                 .then_some(job.status == Status::Completed),
-            replaceable: self.job_to_replace(),
+            replacing: self.replacing(),
             is_kept: self.conditions.replacement_has_file || self.conditions.upload.is_some(),
             was_not_approved: self.was_not_approved(),
             refusal,
@@ -154,6 +156,10 @@ impl Record {
             is_in_recovery_mode,
             is_before_loss: rows.is_some_and(|rows| rows.is_before_loss),
             is_purged: self.is_purged(),
+            // A restore may have erased the attempt that delivered a job in recovery mode.
+            has_attempt: self.job.attempt.is_some() || self.held,
+            awaits_recovery: self.awaits_recovery(),
+            is_partly_accepted: partly_accepted::job_in(&self.family).is_some_and(|one| one.id == self.job.id),
             is_refused_manifest: self.is_refused_manifest(),
             are_rows_known: rows.is_some_and(|rows| rows.owed.is_known),
             has_undecided_rows: self.has_undecided_rows(),
@@ -180,20 +186,37 @@ impl Record {
         self.conditions.set.is_some()
     }
 
-    /// The job that a replacement would name.
-    fn job_to_replace(&self) -> Option<Uuid> {
+    fn replacing(&self) -> Replacing {
         let (job, family, conditions) = (&self.job, &self.family, &self.conditions);
         let original = family.original(job);
-        let is_replaceable = family.accepts_retry(original)
-            && family.holder(original.id).is_none()
-            && conditions.bars_replacement().is_none()
-            && self.purged_at.is_none()
-            && !kept_file::is_superseded(job, conditions)
-            && partly_accepted::job_in(family).is_none();
-        // A single failed job is passed on even if it cannot be replaced, because the request's own refusal explains
-        // that best.
-        let is_single_failure = job.status == Status::Failed && conditions.piece_of.is_none();
-        is_replaceable.then_some(original.id).or(is_single_failure.then_some(job.id))
+        let seen = family.seen_file(original).filter(|_| family.is_replaceable(original));
+        Replacing {
+            original: original.id,
+            accepts_retry: family.accepts_retry(original),
+            has_active_retry: family.holder(original.id).is_some(),
+            has_unknown_job: family.jobs().iter().any(|one| one.status == Status::OutcomeUnknown),
+            is_partly_accepted: partly_accepted::job_in(family).is_some(),
+            is_single_failure: job.status == Status::Failed && conditions.piece_of.is_none(),
+            has_only_pieces: conditions.pieces.is_some() && job.status != Status::Failed,
+            is_superseded: kept_file::is_superseded(job, conditions),
+            cannot_be_built: conditions.cannot_be_built(),
+            is_barred: conditions.bars_replacement().is_some(),
+            is_barred_if_rebuilt: Conditions { replacement_has_file: false, ..conditions.clone() }
+                .bars_replacement()
+                .is_some(),
+            has_risk: self.risk_of_replacing.is_some(),
+            found: seen.and_then(|seen| match seen.kind {
+                SeenKind::Ours => Some(FoundFile::Ours),
+                SeenKind::OfOurSize | SeenKind::Unmeasured => Some(FoundFile::PossiblyOurs),
+                SeenKind::Another => family.adopted_file().is_none().then_some(FoundFile::Another),
+                SeenKind::Nothing => None,
+            }),
+        }
+    }
+
+    /// True if recovery mode blocks the job, or the key of this original, until a person says whether the partner has the file.
+    pub(crate) fn awaits_recovery(&self) -> bool {
+        self.held || (self.key_in_doubt() && self.job.replaces.is_none())
     }
 
     /// True if it needs a person, although nothing of it can still be sent, blocks later jobs or is owed.

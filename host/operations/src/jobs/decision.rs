@@ -4,13 +4,15 @@
 use uuid::Uuid;
 use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::status::EventKind;
+use waybill_rules::verbs;
 use waybill_store::{self as store, OutcomeDecision, Pool, StoreError};
 
 use super::read::record;
 use crate::action::{JobRef, Outcome};
 use crate::error::OperationError;
-use crate::explain::partly_accepted;
+use crate::explain::Reach;
 use crate::message::Message;
+use crate::verbs::refusal;
 use crate::{explain, words};
 
 #[derive(Debug)]
@@ -31,37 +33,30 @@ pub struct PendingDecision {
 }
 
 impl PendingDecision {
-    /// Refuses to record a file as not delivered of which the partner has accepted a part.
-    pub fn require_possible(&self, outcome: Outcome) -> Result<(), OperationError> {
-        let explain::Record { job, family, .. } = &self.record;
-        match partly_accepted::job_in(family) {
-            Some(answered) if answered.id == job.id && outcome == Outcome::NotDelivered => {
-                Err(partly_accepted::refusal(job, family))
-            }
-            Some(_) | None => Ok(()),
-        }
+    /// Validates the person's input for a job whose outcome the planner lets them record. Nothing is written.
+    pub fn new(record: explain::Record, request: &DecisionRequest) -> Result<Self, OperationError> {
+        let decision = OutcomeDecision::new(&request.by, &request.reason, &request.evidence).map_err(|missing| {
+            OperationError::conflict("WordsMissing", Message::new(words::sentence(&missing.to_string())))
+        })?;
+        // A restore may have erased the attempt that delivered a job in recovery mode. The nil id represents that attempt.
+        let attempt = request.attempt.or(record.job.attempt).unwrap_or_default();
+        Ok(Self { record, attempt, decision })
     }
 }
 
-/// Reads what is recorded about the job, and validates the person's input. Nothing is written.
+/// Reads what is recorded about the job, and asks the planner whether this outcome can be recorded.
 pub async fn prepare_decision(
     pool: &Pool,
     job: JobRef,
+    outcome: Outcome,
     request: &DecisionRequest,
 ) -> Result<PendingDecision, OperationError> {
     let record = record(pool, job).await?;
-    record.refuse_run()?;
-    super::read::require_history(pool, &record.job).await?;
-    let decision = OutcomeDecision::new(&request.by, &request.reason, &request.evidence).map_err(|missing| {
-        OperationError::conflict("WordsMissing", Message::new(words::sentence(&missing.to_string())))
-    })?;
-    // A restore may have erased the attempt that delivered a job in recovery mode. The nil id represents that attempt.
-    let Some(attempt) = request.attempt.or(record.job.attempt).or(record.held.then(Uuid::nil)) else {
-        let state = words::state(record.job.status, record.job.failure_reason);
-        let text = format!("The job is {state} and has never started, so there is no outcome to settle.");
-        return Err(OperationError::conflict("NoAttempt", Message::new(text)));
-    };
-    Ok(PendingDecision { record, attempt, decision })
+    let facts = Box::pin(record.facts(pool, Reach::Advice)).await?;
+    match verbs::obstacle_to_settling(&facts, outcome == Outcome::Completed, request.attempt.is_some()) {
+        Some(why) => Err(refusal(pool, why, &record).await),
+        None => PendingDecision::new(record, request),
+    }
 }
 
 /// Who recorded an earlier event of this kind for the attempt, and when.

@@ -14,7 +14,7 @@ use waybill_rules::verbs::Obstacle;
 use waybill_store::{self as store, Pool};
 
 use super::decision::PendingDecision;
-use crate::action::{Action, Outcome};
+use crate::action::Action;
 use crate::bundles::Bundles;
 use crate::error::OperationError;
 use crate::explain;
@@ -44,13 +44,8 @@ pub async fn require_not_in_recovery_mode(pool: &Pool, job: &Job) -> Result<(), 
     Err(wording::refused(Obstacle::RecoveryMode, Message::new(text).see(Action::Explain(job.into()))))
 }
 
-pub(super) async fn close(pool: &Pool, pending: &PendingDecision, outcome: Outcome) -> Result<(), OperationError> {
+pub(super) async fn close(pool: &Pool, pending: &PendingDecision) -> Result<(), OperationError> {
     let job = &pending.record.job;
-    if outcome == Outcome::NotDelivered {
-        let text = "The job is blocked by recovery mode; nothing was changed. If the partner does not have its file, \
-             unblock it: ";
-        return Err(OperationError::conflict("HistoryUnknown", Message::new(text).action(Action::AcceptLoss)));
-    }
     if try_close(pool, pending).await? {
         return Ok(());
     }

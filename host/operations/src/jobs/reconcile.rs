@@ -19,8 +19,8 @@ const LOOK_AFTER: Duration = Duration::from_mins(1);
 
 pub async fn reconcile(pool: &Pool, pending: &PendingDecision, outcome: Outcome) -> Result<(), OperationError> {
     let (job, attempt) = (&pending.record.job, pending.attempt);
-    if pending.record.held || (pending.record.key_in_doubt() && job.replaces.is_none()) {
-        return super::held::close(pool, pending, outcome).await;
+    if pending.record.awaits_recovery() && outcome == Outcome::Completed {
+        return super::held::close(pool, pending).await;
     }
     let events = store::events_of(pool, job.id).await?;
     let one_look = explain::needs_cleanup(job, &events).then_some(Duration::ZERO);

@@ -3,19 +3,20 @@
 use uuid::Uuid;
 use waybill_rules::ids::{DestinationId, JobId, TenantId};
 use waybill_rules::job::model::Job;
-use waybill_rules::job::status::Status;
 use waybill_rules::policy::Conditions;
 use waybill_rules::refusal::old_dates;
-use waybill_rules::verbs::RowsDecision;
+use waybill_rules::verbs::{self, File, FoundFile, Obstacle, Overwrite, RowsDecision, Statements};
 use waybill_store::rows::decisions;
-use waybill_store::{self as store, NewReplacement, OpenAttempt, Pool, ReplacementRefused, StoreError};
+use waybill_store::{self as store, NewReplacement, OpenAttempt, Pool, ReplacementRefused};
 
-use super::read::{find, not_found};
+use super::read::{not_found, record};
 use crate::action::{Action, Input, JobRef};
 use crate::error::OperationError;
-use crate::explain::Consequence;
+use crate::explain::{Consequence, Reach, Record};
 use crate::message::Message;
 use crate::server_check::cannot_overwrite;
+use crate::verbs::refusal::{not_replaceable, refusal, slot_taken};
+use crate::verbs::wording;
 use crate::{explain, words};
 
 const HELD: &str = "The database was restored or failed over, so the new job is blocked by recovery mode. Unblock it only if the \
@@ -38,7 +39,7 @@ pub struct ReplaceRequest {
     pub only_if_settled: bool,
     /// Build the file anew, although the first one is kept.
     pub build_anew: bool,
-    /// Refuse as the request would, but create nothing.
+    /// Only describe the replacement.
     pub dry_run: bool,
 }
 
@@ -54,131 +55,71 @@ pub struct Replacement {
     pub sentence: String,
 }
 
-/// Replaces a job, or its original if it is a replacement itself.
+impl ReplaceRequest {
+    /// What the planner needs to know of this request about a job.
+    pub async fn statements(&self, pool: &Pool, job: &Job) -> Result<Statements, OperationError> {
+        let overwrite = if self.overwrite_agreement.is_none() {
+            Overwrite::NotAgreed
+        } else if cannot_overwrite(pool, TenantId(job.tenant), DestinationId(job.destination)).await?.is_some() {
+            Overwrite::Unsupported
+        } else {
+            Overwrite::Agreed
+        };
+        let Self { file_removed, only_if_unsent, only_if_settled, build_anew, .. } = *self;
+        Ok(Statements { overwrite, file_removed, only_if_unsent, only_if_settled, builds_anew: build_anew })
+    }
+}
+
+/// Plans and creates the replacement of a job, or of its original if it is a replacement itself. For the job of a set, it
+/// replaces the member that keeps the set from going on.
 pub async fn replace(pool: &Pool, job: JobRef, request: ReplaceRequest) -> Result<Replacement, OperationError> {
-    let mut job = find(pool, job).await?;
-    let mut conditions = store::job_conditions(pool, job.id).await?;
-    if job.status != Status::Failed {
-        explain::pieces::refuse_run(&conditions)?;
+    let mut found = record(pool, job).await?;
+    if let Some(id) = explain::file_set::member_in_the_way(&found.job, &found.conditions) {
+        found = record(pool, JobRef { id, ..job }).await?;
     }
-    let mut notes = Vec::new();
-    if let Some(id) = explain::file_set::member_in_the_way(&job, &conditions) {
-        job = find(pool, JobRef { tenant: job.tenant, id }).await?;
-        conditions = store::job_conditions(pool, id).await?;
-    }
-    super::read::require_history(pool, &job).await?;
-    let family = explain::Family::read(pool, &job).await?;
-    if let Some(answered) = explain::partly_accepted::job_in(&family) {
-        return Err(explain::partly_accepted::refusal(answered, &family));
-    }
-    if request.only_if_settled
-        && let Some(unknown) = family.jobs().iter().find(|one| one.status == Status::OutcomeUnknown)
-    {
-        let text = "The partner may have this file, so nothing was created. Ask them, and settle the outcome first.";
-        return Err(OperationError::conflict(
-            "OutcomeUnknown",
-            Message::new(text).see(Action::Explain(unknown.into())),
-        ));
-    }
-    require_a_file(&mut conditions, request.build_anew)?;
-    notes.extend(conditions.set.as_ref().zip(conditions.kept.as_ref()).map(|(set, kept)| {
-        format!("{} This replaces {}, and the rest of the set follows.", set.progress(), kept.name)
-    }));
-    notes.extend(
-        explain::kept_file::source_of_replacement(&conditions).map(|source| Consequence::sentence(source).to_owned()),
-    );
-    notes.extend(conditions.resent_by.iter().map(|resend| {
-        format!(
-            "The file was resent as {}, which is {}. The partner may have that copy.",
-            resend.delivery_key, resend.status
-        )
-    }));
-    notes.extend(family.note_on_later_delivery(&conditions));
-    let original = JobRef { tenant: job.tenant, id: job.replaces.unwrap_or(job.id) };
-    // Giving up is no way to current dates while the partner may have the first file.
-    if explain::kept_file::source_of_replacement(&conditions) == Some(Consequence::BuiltAnew)
-        && family.arrivals().next().is_none()
-    {
-        let zone = explain::zone(pool, TenantId(job.tenant), job.destination).await?;
-        notes.extend(old_dates(family.original(&job).created_at, &conditions, &zone));
-    }
-    let note = job
-        .replaces
-        .map(|original| format!("{} is itself a retry, so the original job is retried: {original}.", job.id));
-    notes.splice(0..0, note.clone());
-    if conditions.must_be_rebuilt() && !request.dry_run && !request.reason.trim().is_empty() {
-        // The new file must be able to take the rows that the refusal has put on hold.
-        while decisions::decide_rows_of(pool, job.id, RowsDecision::Owed, false, &request.by, &request.reason).await? {}
-    }
-    create(pool, &job, &family, original, request, notes).await.map_err(|mut error| {
-        if let (OperationError::Refused(refusal), Some(note)) = (&mut error, note) {
-            refusal.message = refusal.message.clone().text(format!("\n{note}"));
-        }
-        error.with("job", original.id.to_string())
-    })
-}
-
-/// Refuses a replacement that would have nothing to send.
-fn require_a_file(conditions: &mut Conditions, build_anew: bool) -> Result<(), OperationError> {
-    if build_anew && conditions.cannot_be_built() {
-        let text = "Resends, pieces and the files of a set always use their original content, so they cannot be rebuilt. \
-             Nothing was created.";
-        return Err(OperationError::conflict("NotReplaceable", Message::new(text)));
-    }
-    conditions.replacement_has_file &= !build_anew;
-    let why = conditions.bars_replacement();
-    let next = if conditions.set.is_some() {
-        " A new job may send its files a second time, so first ask the partner which of them they have kept."
-    } else {
-        " Create a new job instead."
+    let file = Box::pin(found.facts(pool, Reach::Advice)).await?.named;
+    let made = match verbs::obstacle_to_replacing(&file, request.statements(pool, &found.job).await?) {
+        Some(why) => Err(refusal(pool, why, &found).await.with("job", file.replacing.original.to_string())),
+        None => Box::pin(create_replacement(pool, (&found, &file), request)).await,
     };
-    why.map_or(Ok(()), |why| Err(OperationError::conflict("NotReplaceable", Message::new(why).text(next))))
+    let Some(original) = found.job.replaces else { return made };
+    let note = format!("{} is itself a retry, so the original job is retried: {original}.", found.job.id);
+    match made {
+        Ok(made) => Ok(Replacement { notes: [vec![note], made.notes].concat(), ..made }),
+        Err(OperationError::Refused(mut refused)) => {
+            refused.message = refused.message.text(format!("\n{note}"));
+            Err(OperationError::Refused(refused))
+        }
+        Err(other) => Err(other),
+    }
 }
 
-async fn create(
+/// Creates the replacement that a plan has for this file.
+pub async fn create_replacement(
     pool: &Pool,
-    job: &Job,
-    family: &explain::Family,
-    original: JobRef,
+    (found, file): (&Record, &File),
     request: ReplaceRequest,
-    mut notes: Vec<String>,
 ) -> Result<Replacement, OperationError> {
-    if request.only_if_unsent
-        && let Some(risk) = family.risk_of_replacing(pool, job, None).await?
-    {
-        let message = Message::new(format!("{risk} Nothing was created."));
-        return Err(OperationError::conflict("NeedsDecision", message.see(Action::Explain(job.into()))));
-    }
-    notes.extend(check_it_can_send(pool, job, family, &request).await?);
-    notes.extend(family.adopted_file().filter(|file| file.overtaken).map(|_| explain::adoption::OVERTAKEN.to_owned()));
-    if store::installation_in_recovery_mode(pool).await? {
-        notes.push(HELD.to_owned());
-    }
-    notes.extend(store::delivery_outlook(pool, job.id).await?.newer.as_ref().map(explain::older_over_newer));
+    let (job, original) = (&found.job, JobRef { tenant: found.job.tenant, id: file.replacing.original });
     let open_attempts = store::open_attempts(pool, TenantId(job.tenant), JobId(original.id)).await?;
-    if request.cannot_upload.is_some() && !open_attempts.is_empty() {
-        notes.push(format!("You confirm that these attempts can no longer upload:\n{}", listed(&open_attempts)));
+    let mut notes = notes(pool, found, file, &request).await?;
+    if !open_attempts.is_empty() {
+        let who =
+            if request.cannot_upload.is_some() { "You confirm" } else { "You must confirm, with --cannot-upload," };
+        notes.push(format!("{who} that these attempts can no longer upload:\n{}", listed(&open_attempts)));
     }
     let (id, delivery_key) = (Uuid::now_v7(), job.delivery_key.clone());
-    let sentence =
-        consequence(id, &delivery_key, request.overwrite_agreement.as_deref(), family.adopted_file().is_some());
+    let is_adopted = found.family.adopted_file().is_some();
+    let sentence = consequence(id, &delivery_key, request.overwrite_agreement.as_deref(), is_adopted);
+    let mut made = Replacement { id, original: original.id, delivery_key, open_attempts, notes, sentence };
     if request.dry_run {
-        let first = family.original(job);
-        let refused = if !family.accepts_retry(first) {
-            ReplacementRefused::NotReplaceable { status: first.status, failure_reason: first.failure_reason }
-        } else if family.holder(first.id).is_some() {
-            ReplacementRefused::SlotTaken
-        } else {
-            if request.cannot_upload.is_none() && !open_attempts.is_empty() {
-                notes.push(format!(
-                    "You must confirm, with --cannot-upload, that these attempts can no longer upload:\n{}",
-                    listed(&open_attempts)
-                ));
-            }
-            return Ok(Replacement { id, original: original.id, delivery_key, open_attempts, notes, sentence });
-        };
-        return Err(refusal(pool, job, original, &refused).await?);
+        return Ok(made);
     }
+    // The new file must be able to take the rows that an approver's refusal has put on hold.
+    while found.conditions.must_be_rebuilt()
+        && !request.reason.trim().is_empty()
+        && decisions::decide_rows_of(pool, job.id, RowsDecision::Owed, false, &request.by, &request.reason).await?
+    {}
     let new = NewReplacement {
         id,
         tenant: job.tenant,
@@ -188,68 +129,58 @@ async fn create(
         overwrite_agreement_ref: request.overwrite_agreement,
         cannot_upload: request.cannot_upload,
     };
-    match store::create_replacement(pool, new, request.build_anew).await {
+    let written = store::create_replacement(pool, new, request.build_anew).await;
+    let error = match written {
         Ok(Ok(())) => {
             let conditions = store::job_conditions(pool, id).await?;
-            notes.extend(conditions.file_to_approve().map(waybill_rules::keeping::KeptFile::approval_sentence));
-            Ok(Replacement { id, original: original.id, delivery_key, open_attempts, notes, sentence })
+            made.notes.extend(conditions.file_to_approve().map(waybill_rules::keeping::KeptFile::approval_sentence));
+            return Ok(made);
         }
-        Ok(Err(refused)) => Err(refusal(pool, job, original, &refused).await?),
-        Err(error) => Err(OperationError::of_write(error, Action::Explain(original))),
-    }
+        Ok(Err(refused)) => refusal_by_store(pool, original, &refused).await?,
+        Err(error) => OperationError::of_write(error, Action::Explain(original)),
+    };
+    Err(error.with("job", original.id.to_string()))
 }
 
-/// Refuses a replacement that is known to send nothing, or notes what the person confirmed. What the store refuses
-/// anyway is left to the store.
-async fn check_it_can_send(
+/// What a person should know about the replacement, and what their statements are taken to cover.
+async fn notes(
     pool: &Pool,
-    job: &Job,
-    family: &explain::Family,
+    found: &Record,
+    file: &File,
     request: &ReplaceRequest,
-) -> Result<Option<String>, OperationError> {
-    let original = family.original(job);
-    if !family.is_replaceable(original) || family.holder(original.id).is_some() {
-        return Ok(None);
+) -> Result<Vec<String>, OperationError> {
+    let Record { job, family, .. } = found;
+    let has_file = found.conditions.replacement_has_file && !request.build_anew;
+    let conditions = Conditions { replacement_has_file: has_file, ..found.conditions.clone() };
+    let (original, source) = (family.original(job), explain::kept_file::source_of_replacement(&conditions));
+    let mut notes = Vec::from_iter(conditions.set.as_ref().zip(conditions.kept.as_ref()).map(|(set, kept)| {
+        format!("{} This replaces {}, and the rest of the set follows.", set.progress(), kept.name)
+    }));
+    notes.extend(source.map(|source| source.sentence().to_owned()));
+    notes.extend(conditions.resent_by.iter().map(|resend| {
+        format!(
+            "The file was resent as {}, which is {}. The partner may have that copy.",
+            resend.delivery_key, resend.status
+        )
+    }));
+    notes.extend(family.note_on_later_delivery(&conditions));
+    // Giving up is no way to current dates while the partner may have the first file.
+    if source == Some(Consequence::BuiltAnew) && family.arrivals().next().is_none() {
+        notes.extend(old_dates(original.created_at, &conditions, &found.zone));
     }
-    if request.overwrite_agreement.is_some()
-        && let Some(checked) = cannot_overwrite(pool, TenantId(job.tenant), DestinationId(job.destination)).await?
-    {
-        let text = format!(
-            "The server cannot replace a file atomically (checked {checked}), so Waybill cannot overwrite files \
-             there. Nothing was created. Have the partner remove the file, then repeat this without "
-        );
-        let message = Message::new(text)
-            .input(Input::OverwriteAgreement)
-            .text(". If their server has changed: ")
-            .action(Action::CheckServer { tenant: job.tenant, destination: job.destination });
-        return Err(OperationError::conflict("CannotOverwrite", message));
+    let is_removed = |ours: FoundFile| {
+        ours == FoundFile::Ours || (ours == FoundFile::PossiblyOurs && request.overwrite_agreement.is_none())
+    };
+    let removed = family.seen_file(original).filter(|_| file.replacing.found.is_some_and(is_removed));
+    notes.extend(
+        removed.map(|seen| format!("You confirm that the file has been removed. {}", explain::in_the_way(seen))),
+    );
+    notes.extend(family.adopted_file().filter(|file| file.overtaken).map(|_| explain::adoption::OVERTAKEN.to_owned()));
+    if store::installation_in_recovery_mode(pool).await? {
+        notes.push(HELD.to_owned());
     }
-    let another = family
-        .seen_file(original)
-        .filter(|seen| seen.kind == explain::SeenKind::Another && family.adopted_file().is_none());
-    if let Some(seen) = another.filter(|_| request.overwrite_agreement.is_none() && !request.file_removed) {
-        let message = Message::new(format!(
-            "{} Nothing was created. Have the partner remove it, and confirm that with ",
-            seen.sentence()
-        ))
-        .input(Input::FileRemoved)
-        .text("; or, if they have agreed to an overwrite, cite that agreement with ")
-        .input(Input::OverwriteAgreement)
-        .text(".");
-        return Err(OperationError::conflict("FileStillThere", message));
-    }
-    let seen = family.seen_file(original).filter(|seen| seen.may_be_ours());
-    // A file that was not shown to be the original's can be overwritten, if that is agreed.
-    let seen = seen.filter(|seen| seen.kind == explain::SeenKind::Ours || request.overwrite_agreement.is_none());
-    let Some(in_the_way) = seen.map(explain::in_the_way) else { return Ok(None) };
-    if request.file_removed {
-        return Ok(Some(format!("You confirm that the file has been removed. {in_the_way}")));
-    }
-    let message =
-        Message::new(format!("{in_the_way} Nothing was created. Once they have removed it, confirm that with "))
-            .input(Input::FileRemoved)
-            .text("; or create a new job with its own key.");
-    Err(OperationError::conflict("FileStillThere", message))
+    notes.extend(store::delivery_outlook(pool, job.id).await?.newer.as_ref().map(explain::older_over_newer));
+    Ok(notes)
 }
 
 fn consequence(id: Uuid, key: &str, overwrite_agreement: Option<&str>, file_adopted: bool) -> String {
@@ -272,12 +203,11 @@ fn consequence(id: Uuid, key: &str, overwrite_agreement: Option<&str>, file_adop
     )
 }
 
-async fn refusal(
+async fn refusal_by_store(
     pool: &Pool,
-    job: &Job,
     original: JobRef,
     refused: &ReplacementRefused,
-) -> Result<OperationError, StoreError> {
+) -> Result<OperationError, OperationError> {
     let said = Message::new(words::sentence(&refused.to_string()));
     Ok(match refused {
         ReplacementRefused::NotFound => not_found(original),
@@ -289,19 +219,11 @@ async fn refusal(
                 Action::Replace { job: JobRef { id: *id, ..original }, file_removed: false, is_unknown: false };
             OperationError::try_again("IsReplacement", said.text(" ").action(action))
         }
-        ReplacementRefused::NotReplaceable { .. } => OperationError::conflict(
-            "NotReplaceable",
-            said.text(" Nothing was created. See what you can do: ").action(Action::Explain(original)),
-        ),
+        ReplacementRefused::NotReplaceable { .. } => {
+            wording::refused(Obstacle::NotFailed, not_replaceable(refused, original))
+        }
         ReplacementRefused::SlotTaken => {
-            let message = match explain::Family::read(pool, job).await?.holder(original.id) {
-                None => said.text(" It has changed in the meantime; try again."),
-                Some(holder) => {
-                    let state = words::state(holder.status, holder.failure_reason);
-                    said.text(format!(" It is {}, which is {state}.", holder.id)).see(Action::Explain(holder.into()))
-                }
-            };
-            OperationError::conflict("SlotTaken", message)
+            wording::refused(Obstacle::SlotTaken, slot_taken(&record(pool, original).await?))
         }
         ReplacementRefused::EarlierAttemptsOpen(open) => {
             let meaning = " WORDS, you confirm that none of these can still upload its file, and say why: its host is \

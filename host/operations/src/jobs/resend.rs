@@ -9,15 +9,17 @@ use waybill_rules::job::model::Job;
 use waybill_rules::job::names::check_name;
 use waybill_rules::job::portable_name;
 use waybill_rules::policy::Conditions;
+use waybill_rules::verbs::{self, Copying, Delivery, Obstacle, Plan};
 use waybill_store::kept_files::{self, NewResend, ResendOutcome};
 use waybill_store::{self as store, Pool};
 
-use super::read::find;
-use crate::action::{Action, Input, JobRef};
+use super::read::{find, record};
+use crate::action::{Action, JobRef};
 use crate::error::OperationError;
-use crate::explain::Family;
+use crate::explain::{Reach, Record};
 use crate::message::Message;
 use crate::standing::Standings;
+use crate::verbs::{refusal, wording};
 
 #[derive(Debug, Clone)]
 pub struct ResendRequest {
@@ -45,15 +47,15 @@ pub struct CreatedResend {
     pub checksum_to_approve: Option<String>,
 }
 
-/// Refuses what can be known in advance. Returns the resend that would be created.
-pub async fn prepare_resend(pool: &Pool, job: JobRef, request: ResendRequest) -> Result<NewResend, OperationError> {
-    let asked = find(pool, job).await?;
-    let job = match &request.file {
-        Some(name) => file_of(pool, &asked, name).await?,
-        None => asked,
-    };
-    let conditions = store::job_conditions(pool, job.id).await?;
-    crate::explain::pieces::refuse_run(&conditions)?;
+/// Plans a copy of the file or set of `found`, which is the record of `request.file` if that is given. `wants_rows` says
+/// that the person has asked for its rows instead, and that they cannot be sent.
+pub async fn plan_copy(
+    pool: &Pool,
+    (found, facts): (&Record, &Delivery),
+    request: ResendRequest,
+    wants_rows: bool,
+) -> Result<(Plan, NewResend), OperationError> {
+    let Record { job, conditions, .. } = found;
     let whole_set = request.file.is_none() && conditions.set.as_ref().is_some_and(|set| !set.is_member());
     let name = match request.name {
         Some(_) if whole_set => {
@@ -61,80 +63,75 @@ pub async fn prepare_resend(pool: &Pool, job: JobRef, request: ResendRequest) ->
                 "this delivery is a set of files; to resend under another name, choose one file",
             ));
         }
-        Some(name) => Some(other_name(pool, &job, &name).await?),
+        Some(name) => Some(other_name(pool, found, &name).await?),
         None => None,
     };
-    let standings = Standings::read(pool, &[job.id]).await?;
-    let standing = standings.of(job.id).filter(|standing| standing.result == Some(AnswerResult::PartlyAccepted));
-    if let Some(standing) = standing.filter(|_| !request.anyway) {
-        let text = format!(
-            "Nothing was created. The partner has already processed the first copy ({}), and may process the accepted rows twice. \
-             Send only the refused rows. If they have asked for the whole file, repeat this with ",
-            standing.summary
-        );
-        return Err(OperationError::conflict("PartlyAccepted", Message::new(text).input(Input::Anyway).text(".")));
-    }
-    let files = files_of(job.id, &conditions).into_iter().map(|(id, _)| id);
+    let files = files_of(job.id, conditions).into_iter().map(|(id, _)| id);
     let files: Vec<_> = files.filter(|id| whole_set || *id == job.id).collect();
-    if !request.anyway && store::verbs::has_decided_rows(pool, &files).await? {
-        let text = "Nothing was created. Some rows of this refused file have been retried or written off since, and \
-             the copy would still contain them. Retry the other rows instead. If the partner has asked for the whole \
-             file, repeat this with ";
-        return Err(OperationError::conflict("RowsMovedOn", Message::new(text).input(Input::Anyway).text(".")));
+    let standing = Standings::read(pool, &[job.id]).await?.of(job.id);
+    let is_forgotten = conditions.set.as_ref().and_then(|set| set.files.last()).is_some_and(|last| last.is_forgotten);
+    let content = conditions.kept.as_ref().map(|kept| &kept.content).or(conditions.upload.as_ref());
+    let copying = Copying {
+        anyway: request.anyway,
+        wants_rows,
+        is_partly_accepted: standing.is_some_and(|standing| standing.result == Some(AnswerResult::PartlyAccepted)),
+        has_decided_rows: store::verbs::has_decided_rows(pool, &files).await?,
+        is_of_other_job: conditions.resends.is_some() || is_forgotten || found.delivery().job != job.id,
+        is_stored: content.is_some_and(|content| !content.removed),
+        earlier_copies: store::verbs::copies(pool, job.id).await?,
+    };
+    let new = NewResend { id: Uuid::now_v7(), of: job.id, by: request.by, reason: request.reason, name, whole_set };
+    match verbs::copy(facts, copying) {
+        Ok(plan) => Ok((plan, new)),
+        Err(why) => Err(refusal(pool, why, found).await),
     }
-    Ok(NewResend { id: Uuid::now_v7(), of: job.id, by: request.by, reason: request.reason, name, whole_set })
 }
 
-/// What a dry run can tell of the database's answer.
-pub async fn require_resendable(pool: &Pool, job: JobRef) -> Result<(), OperationError> {
-    let record = super::read::record(pool, job).await?;
-    if record.recorded_state() != crate::explain::DeliveryState::Delivered {
-        return require_created(ResendOutcome::NotDelivered, job);
-    }
-    let conditions = store::job_conditions(pool, record.delivery().job).await?;
-    let is_kept =
-        conditions.kept.map(|kept| kept.content).or(conditions.upload).is_some_and(|content| !content.removed);
-    require_created(if is_kept { ResendOutcome::Created } else { ResendOutcome::NotKept }, job)
-}
-
-/// Returns the resend, and what it will do in sentences.
+/// Plans and creates a copy. Returns the resend, and what it will do in sentences.
 pub async fn resend(
     pool: &Pool,
     job: JobRef,
     request: ResendRequest,
 ) -> Result<(CreatedResend, String), OperationError> {
-    let new = prepare_resend(pool, job, request).await?;
-    let written = kept_files::create_resend(pool, &new).await;
+    let file = match &request.file {
+        Some(name) => (&file_of(pool, &find(pool, job).await?, name).await?).into(),
+        None => job,
+    };
+    let found = record(pool, file).await?;
+    let facts = Box::pin(found.facts(pool, Reach::OwnFiles)).await?;
+    let (_, new) = Box::pin(plan_copy(pool, (&found, &facts), request, false)).await?;
+    create_copy(pool, job.tenant, &new).await
+}
+
+/// Creates the copy that [`plan_copy`] has planned.
+pub async fn create_copy(
+    pool: &Pool,
+    tenant: Uuid,
+    new: &NewResend,
+) -> Result<(CreatedResend, String), OperationError> {
+    let written = kept_files::create_resend(pool, new).await;
     let (outcome, id) =
-        written.map_err(|error| OperationError::of_write(error, Action::Explain(JobRef { id: new.of, ..job })))?;
-    require_created(outcome, JobRef { id, ..job })?;
-    describe(pool, JobRef { id, ..job }).await
+        written.map_err(|error| OperationError::of_write(error, Action::Explain(JobRef { tenant, id: new.of })))?;
+    require_created(outcome, JobRef { tenant, id })?;
+    describe(pool, JobRef { tenant, id }).await
 }
 
 fn require_created(outcome: ResendOutcome, about: JobRef) -> Result<(), OperationError> {
     let (code, text) = match outcome {
         ResendOutcome::Created => return Ok(()),
-        ResendOutcome::NotDelivered => (
-            "NotDelivered",
-            "Only a file that is recorded as delivered can be sent again, so nothing was created. Retry a file that did not arrive, and \
-             settle an unknown outcome first.",
-        ),
-        ResendOutcome::NotKept => (
-            "NotKept",
-            "The file is not stored, so it cannot be resent. Nothing was created. If each row is sent only once, \
-             add `--build-anew`, which sends the file's rows with today's values. Otherwise create a new job. To keep future files, set \
-             `keep_files` under [destination.rules].",
-        ),
+        ResendOutcome::NotDelivered => ("NotDelivered", wording::obstacle(Obstacle::NotDelivered)),
+        ResendOutcome::NotKept => ("NotKept", wording::obstacle(Obstacle::NotKept)),
         ResendOutcome::Outdated => (
             "Outdated",
-            "This file cannot be resent, because a newer version of one of its rows has been sent since. Nothing \
-             was created. To send the current versions of its rows, use `waybill row resend`.",
+            "This file cannot be resent, because a newer version of one of its rows has been sent since. To \
+             send the current versions of its rows, use `waybill row resend`.",
         ),
-        ResendOutcome::ResendOpen => {
-            ("ResendOpen", "An earlier resend of this file is not settled yet. Nothing was created.")
-        }
+        ResendOutcome::ResendOpen => ("ResendOpen", "An earlier resend of this file is not settled yet."),
     };
-    Err(OperationError::conflict(code, Message::new(text).see(Action::Explain(about))))
+    Err(OperationError::conflict(
+        code,
+        Message::new(format!("Nothing was created. {text}")).see(Action::Explain(about)),
+    ))
 }
 
 /// Finds the job that sends the file with this name, in the set of `job` or as `job` itself.
@@ -167,8 +164,7 @@ fn files_of(job: Uuid, conditions: &Conditions) -> Vec<(Uuid, String)> {
 }
 
 /// Checks the name that a person has chosen, and gives it the folder of the first file if it has none.
-async fn other_name(pool: &Pool, job: &Job, typed: &str) -> Result<String, OperationError> {
-    let family = Family::read(pool, job).await?;
+async fn other_name(pool: &Pool, Record { job, family, .. }: &Record, typed: &str) -> Result<String, OperationError> {
     let first = family.jobs().iter().find_map(|one| one.expected.as_ref());
     let name = match first.and_then(|file| file.name.rsplit_once('/')).filter(|_| !typed.contains('/')) {
         Some((folder, _)) => format!("{folder}/{typed}"),

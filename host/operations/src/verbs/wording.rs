@@ -176,7 +176,7 @@ pub const fn obstacle(why: Obstacle) -> &'static str {
         }
         Obstacle::Delivered => "The file is recorded as delivered, and has no refused rows that need a decision.",
         Obstacle::UnderWay => "The delivery is still in progress.",
-        Obstacle::NotReplaceable => "This job cannot be retried.",
+        Obstacle::NotReplaceable | Obstacle::Barred | Obstacle::NotFailed => "This job cannot be retried.",
         Obstacle::BeforeLoss | Obstacle::SetBeforeLoss => AFTER_A_LOSS,
         Obstacle::NameUsed => {
             "A new file with these rows would have the same name. If the partner refused the whole file, have them \
@@ -225,6 +225,42 @@ pub const fn obstacle(why: Obstacle) -> &'static str {
              plan with --dry-run, and pass its code to --confirm. To have them sent, name the other rows with --only \
              or --keys, or repeat this after their delivery."
         }
+        Obstacle::Purged => "The job's history was purged, so its outcome is final.",
+        Obstacle::PartlyAccepted => "The partner has accepted a part of this file, so it must not be sent again.",
+        Obstacle::CannotBeRebuilt => {
+            "Resends, pieces and the files of a set always use their original content, so they cannot be rebuilt."
+        }
+        Obstacle::NeedsDecision => "A person must consider the risk of this retry.",
+        Obstacle::CannotOverwrite => {
+            "The server cannot replace a file atomically, so Waybill cannot overwrite files there."
+        }
+        Obstacle::FileStillThere => "The partner must first remove the file that has this name.",
+        Obstacle::SlotTaken => "This delivery already has a retry.",
+        Obstacle::NoAttempt => "The job has never started, so there is no outcome to settle.",
+        Obstacle::LossNotAccepted => {
+            "The job is blocked by recovery mode. If the partner does not have its file, unblock it:"
+        }
+        Obstacle::CopyRepeatsAcceptedRows => {
+            "The partner has already processed the first copy, and may process the accepted rows twice. Send only the \
+             refused rows."
+        }
+        Obstacle::CopyRepeatsDecidedRows => {
+            "Some rows of this refused file have been retried or written off since, and the copy would still contain \
+             them. Retry the other rows instead."
+        }
+        Obstacle::NotDelivered => {
+            "Only a file that is recorded as delivered can be sent again. Retry a file that did not arrive, and settle \
+             an unknown outcome first."
+        }
+        Obstacle::NotKept => {
+            "The file is not stored, so it cannot be resent. If each row is sent only once, add `--build-anew`, which \
+             sends the file's rows with today's values. Otherwise create a new job. To keep future files, set \
+             `keep_files` under [destination.rules]."
+        }
+        Obstacle::RowsNotResendable => {
+            "Rows can be resent only for a whole file or set that the partner has not refused, and whose rows still \
+             count as sent by it."
+        }
     }
 }
 
@@ -238,22 +274,39 @@ pub fn refused(why: Obstacle, message: Message) -> OperationError {
         Obstacle::Delivered | Obstacle::BeforeLoss | Obstacle::NothingOwed | Obstacle::PartOfOpenSet => {
             "AlreadyDelivered"
         }
-        Obstacle::UnderWay | Obstacle::NotReplaceable | Obstacle::NameUsed => "NotReplaceable",
+        Obstacle::UnderWay
+        | Obstacle::NotReplaceable
+        | Obstacle::NameUsed
+        | Obstacle::CannotBeRebuilt
+        | Obstacle::Barred
+        | Obstacle::NotFailed => "NotReplaceable",
         Obstacle::RefusedSiblings | Obstacle::RowsUndecided | Obstacle::RefusedManifest => "RowsOwed",
         Obstacle::AlreadyRecorded | Obstacle::OppositeRecorded => "AlreadySettled",
-        Obstacle::RecoveryMode => "HistoryUnknown",
+        Obstacle::RecoveryMode | Obstacle::LossNotAccepted => "HistoryUnknown",
         Obstacle::HasPieces => "HasPieces",
         Obstacle::SetPurged | Obstacle::RowsUnknown => "RowsUnknown",
         Obstacle::SetBeforeLoss => "BeforeLoss",
-        Obstacle::RowsWithdrawn | Obstacle::RowsInLaterFile => "RowsMovedOn",
+        Obstacle::RowsWithdrawn
+        | Obstacle::RowsInLaterFile
+        | Obstacle::CopyRepeatsDecidedRows
+        | Obstacle::RowsNotResendable => "RowsMovedOn",
         Obstacle::RowsRefused => "RowsRefused",
         Obstacle::RowsRetried => "RowsRetried",
+        Obstacle::Purged => "Purged",
+        Obstacle::PartlyAccepted | Obstacle::CopyRepeatsAcceptedRows => "PartlyAccepted",
+        Obstacle::NeedsDecision => "NeedsDecision",
+        Obstacle::CannotOverwrite => "CannotOverwrite",
+        Obstacle::FileStillThere => "FileStillThere",
+        Obstacle::SlotTaken => "SlotTaken",
+        Obstacle::NoAttempt => "NoAttempt",
+        Obstacle::NotDelivered => "NotDelivered",
+        Obstacle::NotKept => "NotKept",
     };
     OperationError::conflict(code, message)
 }
 
 /// Says why nothing was done, and then what has become of the job.
-pub fn refusal(why: Obstacle, story: &Story) -> OperationError {
+pub(super) fn refusal(why: Obstacle, story: &Story) -> OperationError {
     let is_whole = story.recommended.is_none()
         && story.answer.as_ref().is_none_or(|answer| !answer.kind.is_against())
         && story.standing.as_ref().is_none_or(|one| one.refused_rows == 0);

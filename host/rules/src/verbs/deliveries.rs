@@ -1,12 +1,34 @@
 //! Plans the verbs that act on a delivery: retry, resend and settle.
 
 use super::facts::{Arrival, Delivery, File, Refusal, Stakes};
-use super::plan::{Effect, LeftOut, Obstacle, Plan, Step};
+use super::plan::{Effect, LeftOut, Obstacle, Plan, Refused, Step};
+use super::replacement::{Statements, is_candidate, obstacle_to_replacing};
 use super::rows::Rows;
 
 /// Plans to send again what was refused or not delivered, in the job's own file and in the other files of its set or
 /// run.
-pub fn retry(delivery: &Delivery, builds_anew: bool) -> Result<Plan, Obstacle> {
+pub fn retry(delivery: &Delivery, stated: Statements) -> Result<Plan, Refused> {
+    let named = &delivery.named;
+    match steps_of_retry(delivery, stated.builds_anew) {
+        Ok(plan) => with_possible_replacements(delivery, plan, stated),
+        // The earlier retry that is under way is the better reason.
+        Err(Obstacle::UnderWay) if named.replacing.has_active_retry && !delivery.is_run => Err(Refused {
+            why: obstacle_to_replacing(named, stated).unwrap_or(Obstacle::UnderWay),
+            file: Some(named.job),
+        }),
+        Err(why) => Err(why.into()),
+    }
+}
+
+/// Refuses the whole plan if one of its files cannot be replaced, because the person may only have to state something.
+fn with_possible_replacements(delivery: &Delivery, plan: Plan, stated: Statements) -> Result<Plan, Refused> {
+    let is_replaced = |file: &&File| plan.steps.iter().any(|step| step.effect.creates_job() && step.name == file.name);
+    let refused = |file: &File| Some(Refused { why: obstacle_to_replacing(file, stated)?, file: Some(file.job) });
+    let first = delivery.files().filter(is_replaced).find_map(refused);
+    first.map_or(Ok(plan), Err)
+}
+
+fn steps_of_retry(delivery: &Delivery, builds_anew: bool) -> Result<Plan, Obstacle> {
     let plan = of_each(delivery, delivery.files(), |file| retry_file(file, builds_anew))?;
     let is_sent = |file: &&File| plan.steps.iter().any(|step| step.subject == file.job);
     let accepted = delivery.files().filter(|file| file.was_accepted).filter(is_sent);
@@ -23,7 +45,7 @@ pub fn retry_rows(delivery: &Delivery) -> Result<Plan, Obstacle> {
         File { arrival: Arrival::Delivered, ..File::default() }
     };
     let beneath = delivery.beneath.iter().filter(|file| with_refusals(file)).cloned().collect();
-    match retry(&Delivery { named, beneath, has_more: false, ..delivery.clone() }, false) {
+    match steps_of_retry(&Delivery { named, beneath, has_more: false, ..delivery.clone() }, false) {
         Err(Obstacle::Delivered) => Ok(Plan::default()),
         other => other,
     }
@@ -74,14 +96,46 @@ fn new_approval(file: &File) -> Option<Step> {
 fn replacement(file: &File, builds_anew: bool) -> Option<Step> {
     let effect = if file.is_kept && !builds_anew { Effect::SendKeptFile } else { Effect::BuildAgain };
     let rows = if file.has_ledger { &file.rows.due } else { &file.contents };
-    Some(Step { subject: file.replaceable?, ..file.step(effect, rows.clone()) })
+    is_candidate(file).then(|| Step { subject: file.replacing.original, ..file.step(effect, rows.clone()) })
 }
 
-/// Sends a second copy. A file that may not have arrived is replaced, if the person accepts that risk.
-pub fn resend(delivery: &Delivery, may_replace: bool, builds_anew: bool) -> Plan {
-    let mut missing = delivery.files().filter(|file| may_replace && file.arrival != Arrival::Delivered);
-    let (file, replacement) = (&delivery.named, missing.find_map(|file| replacement(file, builds_anew)));
-    Plan::of(vec![replacement.unwrap_or_else(|| file.step(Effect::SendCopy, file.contents.clone()))])
+/// Replaces the first file that may not have arrived, for a person who accepts that risk. `None` if there is no such file.
+pub fn replace_missing(delivery: &Delivery, stated: Statements) -> Option<Result<Plan, Refused>> {
+    let mut missing = delivery.files().filter(|file| file.arrival != Arrival::Delivered);
+    let step = missing.find_map(|file| replacement(file, stated.builds_anew))?;
+    Some(with_possible_replacements(delivery, Plan::of(vec![step]), stated))
+}
+
+/// What a person asks for with a second copy, and the facts about the files that it would repeat.
+#[derive(Debug, Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct Copying {
+    /// The partner has asked for the whole file, although they have processed a part of it.
+    pub anyway: bool,
+    /// The person has asked for the file's rows with today's values, which is not possible.
+    pub wants_rows: bool,
+    pub is_partly_accepted: bool,
+    /// The partner has refused one of the files, and some of its rows were retried or written off since.
+    pub has_decided_rows: bool,
+    /// The file is another job's, such as the first copy of a resend, so only the database knows whether it can be sent.
+    pub is_of_other_job: bool,
+    pub is_stored: bool,
+    pub earlier_copies: u64,
+}
+
+/// Sends a second copy of a delivered file or set.
+pub fn copy(delivery: &Delivery, facts: Copying) -> Result<Plan, Obstacle> {
+    let file = &delivery.named;
+    let reasons = [
+        (facts.wants_rows, Obstacle::RowsNotResendable),
+        (delivery.is_run, Obstacle::HasPieces),
+        (facts.is_partly_accepted && !facts.anyway, Obstacle::CopyRepeatsAcceptedRows),
+        (facts.has_decided_rows && !facts.anyway, Obstacle::CopyRepeatsDecidedRows),
+        (!facts.is_of_other_job && file.arrival != Arrival::Delivered, Obstacle::NotDelivered),
+        (!facts.is_of_other_job && !facts.is_stored, Obstacle::NotKept),
+    ];
+    let plan = Plan::of(vec![file.step(Effect::SendCopy, file.contents.clone())]);
+    Obstacle::first_of(reasons).map_or(Ok(Plan { earlier_copies: facts.earlier_copies, ..plan }), Err)
 }
 
 /// Sends the rows of a delivered file again, in place of a copy. `rows` are those that still count as sent by it.
@@ -98,13 +152,21 @@ pub fn resend_rows(delivery: &Delivery, rows: Rows, was_accepted: bool) -> Resul
 }
 
 /// Records whether the file has arrived. A recorded outcome is overturned only on purpose, or if the partner has refused the file.
-pub fn settle(delivery: &Delivery, is_delivered: bool, may_overturn: bool) -> Result<Plan, Obstacle> {
+pub fn settle(
+    delivery: &Delivery,
+    is_delivered: bool,
+    may_overturn: bool,
+    names_attempt: bool,
+) -> Result<Plan, Obstacle> {
     let file = &delivery.named;
     match file.recorded_outcome {
         Some(recorded) if recorded == is_delivered => return Err(Obstacle::AlreadyRecorded),
         Some(true) if file.is_refused_by_partner => {}
         Some(_) if !may_overturn => return Err(Obstacle::OppositeRecorded),
         Some(_) | None => {}
+    }
+    if let Some(why) = obstacle_to_settling(delivery, is_delivered, names_attempt) {
+        return Err(why);
     }
     let effect = if is_delivered { Effect::RecordDelivered } else { Effect::RecordNotDelivered };
     // The other rows of a refused file have been retried or written off.
@@ -117,6 +179,19 @@ pub fn settle(delivery: &Delivery, is_delivered: bool, may_overturn: bool) -> Re
         unblocked_jobs: delivery.blocked_jobs.filter(|_| is_delivered).unwrap_or_default(),
         ..Plan::of(vec![file.step(effect, file.contents.clone())])
     })
+}
+
+/// Why a person cannot record this outcome for the job, whatever is recorded so far. The database checks the attempt.
+pub fn obstacle_to_settling(delivery: &Delivery, is_delivered: bool, names_attempt: bool) -> Option<Obstacle> {
+    let facts = &delivery.named.ending;
+    let reasons = [
+        (delivery.is_run, Obstacle::HasPieces),
+        (facts.is_purged, Obstacle::Purged),
+        (!(facts.has_attempt || names_attempt), Obstacle::NoAttempt),
+        (facts.is_partly_accepted && !is_delivered, Obstacle::PartlyAccepted),
+        (facts.awaits_recovery && !is_delivered, Obstacle::LossNotAccepted),
+    ];
+    Obstacle::first_of(reasons)
 }
 
 /// Combines the decisions about each file into a plan. If there is no step, returns the most informative obstacle.

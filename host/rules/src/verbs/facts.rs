@@ -3,6 +3,7 @@
 use uuid::Uuid;
 
 use super::plan::{Effect, Step};
+use super::replacement::Replacing;
 use super::rows::Rows;
 use crate::status::delivery::FileState;
 
@@ -44,8 +45,7 @@ pub struct File {
     pub arrival: Arrival,
     /// The outcome of this very job, if it has one: true for delivered.
     pub recorded_outcome: Option<bool>,
-    /// The job that a replacement would replace, if there can be one.
-    pub replaceable: Option<Uuid>,
+    pub replacing: Replacing,
     /// A replacement would send the same bytes.
     pub is_kept: bool,
     /// It was refused or canceled while it awaited an approval, so a retry must build it again.
@@ -83,6 +83,11 @@ pub struct Ending {
     /// Its rows may have been sent again in the time that a restore has lost.
     pub is_before_loss: bool,
     pub is_purged: bool,
+    pub has_attempt: bool,
+    /// Recovery mode blocks it, or its key, until a person says whether the partner has its file.
+    pub awaits_recovery: bool,
+    /// The partner has accepted a part of this very job's file.
+    pub is_partly_accepted: bool,
     /// It is the last file of a set, and the partner's refusal of it leaves the rows in the other files unconfirmed.
     pub is_refused_manifest: bool,
     /// A build has read all its rows.

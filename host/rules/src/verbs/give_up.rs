@@ -253,7 +253,7 @@ fn obstacle(delivery: &Delivery, asked: Option<RowsDecision>) -> Option<Obstacle
         (facts.has_withdrawn_rows && has_no_rows && asked == Some(RowsDecision::WrittenOff), Obstacle::RowsWithdrawn),
         (file.is_completed() && has_no_rows && !facts.has_undecided_rows, Obstacle::NothingOwed),
     ];
-    reasons.into_iter().find_map(|(applies, why)| applies.then_some(why))
+    Obstacle::first_of(reasons)
 }
 
 /// Refuses a decision that would not do what the person expects. Returns `None` if there is nothing to decide.

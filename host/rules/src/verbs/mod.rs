@@ -2,21 +2,25 @@
 //! [`Plan`].
 //!
 //! A file, a set and a run are all treated as a list of files, so a verb means the same for each. The dry run, the
-//! console's dialog and the execution use the same plan. A give-up is refused only here and by the guards in the
-//! database. The steps of the other verbs are narrower requests, which can still refuse.
+//! console's dialog and the execution use the same plan. Only the guards in the database can refuse a step after that,
+//! except for one that marks rows to be sent again, which `waybill_operations::rows::release` checks once more.
 
 mod deliveries;
 mod facts;
 mod give_up;
 mod plan;
+mod replacement;
 mod resume;
 mod rows;
 #[cfg(test)]
 mod tests;
 
-pub use deliveries::{resend, resend_rows, retry, retry_rows, settle, write_off_rows};
+pub use deliveries::{
+    Copying, copy, obstacle_to_settling, replace_missing, resend_rows, retry, retry_rows, settle, write_off_rows,
+};
 pub use facts::{Arrival, Delivery, Ending, File, Refusal, Stakes};
 pub use give_up::{Closing, GiveUp, GivingUpAs, RowsDecision, give_up, give_up_as_one};
-pub use plan::{Effect, LeftOut, Obstacle, Plan, Step};
+pub use plan::{Effect, LeftOut, Obstacle, Plan, Refused, Step};
+pub use replacement::{FoundFile, Overwrite, Replacing, Statements, obstacle_to_replacing};
 pub use resume::{Destination, Statement, Waits, resume};
 pub use rows::{Rows, Sum};

@@ -133,6 +133,43 @@ pub enum Obstacle {
     RowsUnknown,
     RowsInLaterFile,
     RowsRetried,
+    Purged,
+    PartlyAccepted,
+    CannotBeRebuilt,
+    Barred,
+    NeedsDecision,
+    CannotOverwrite,
+    FileStillThere,
+    NotFailed,
+    SlotTaken,
+    NoAttempt,
+    LossNotAccepted,
+    CopyRepeatsAcceptedRows,
+    CopyRepeatsDecidedRows,
+    NotDelivered,
+    NotKept,
+    RowsNotResendable,
+}
+
+/// Why there is no plan.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Refused {
+    pub why: Obstacle,
+    /// The job of the file that cannot be replaced. `None` if the obstacle is about the delivery as a whole.
+    pub file: Option<Uuid>,
+}
+
+impl Obstacle {
+    /// The first of these obstacles that applies.
+    pub(super) fn first_of(reasons: impl IntoIterator<Item = (bool, Self)>) -> Option<Self> {
+        reasons.into_iter().find_map(|(applies, why)| applies.then_some(why))
+    }
+}
+
+impl From<Obstacle> for Refused {
+    fn from(why: Obstacle) -> Self {
+        Self { why, file: None }
+    }
 }
 
 impl Effect {

@@ -28,10 +28,11 @@ fn files(job: u128) -> impl Iterator<Item = File> {
             if refused.is_empty() { bit(11).then_some(FileState::RowsOwed) } else { Some(FileState::Contradicted) };
         File {
             job,
+            name: job.to_string(),
             arrival,
             recorded_outcome: is_delivered.then_some(true),
             refusal,
-            replaceable: bit(5).then_some(job),
+            replacing: Replacing { original: job, accepts_retry: bit(5), ..Replacing::default() },
             is_kept: bit(6),
             was_not_approved: bit(7),
             has_fixed_name: bit(9),
@@ -41,6 +42,7 @@ fn files(job: u128) -> impl Iterator<Item = File> {
                 may_have_arrived: arrival == Arrival::Unknown,
                 is_before_loss: bit(8),
                 are_rows_known: true,
+                has_attempt: true,
                 ..Ending::default()
             },
             has_ledger: true,
@@ -63,7 +65,7 @@ fn alone(named: &File) -> Delivery {
     Delivery { named: named.clone(), ..Delivery::default() }
 }
 
-fn steps(plan: Result<Plan, Obstacle>) -> Vec<Step> {
+fn steps<E>(plan: Result<Plan, E>) -> Vec<Step> {
     plan.map_or_default(|plan| plan.steps)
 }
 
@@ -73,27 +75,30 @@ fn a_retry_sends_only_rows_that_the_partner_is_known_to_lack() {
         let is_before_loss = file.ending.is_before_loss && file.refusal == Some(Refusal::WholeFile);
         let allowed = match file.arrival {
             Arrival::Delivered if file.refusal.is_some() && !is_before_loss && !file.has_fixed_name => REFUSED,
+            Arrival::NotDelivered if !file.replacing.accepts_retry => 0,
             Arrival::NotDelivered if file.was_not_approved => DUE | HELD,
-            Arrival::NotDelivered if file.replaceable.is_some() => DUE,
+            Arrival::NotDelivered => DUE,
             _ => 0,
         };
-        let plan = retry(&alone(&file), false).unwrap_or_default();
+        let plan = retry(&alone(&file), Statements::default()).unwrap_or_default();
         let present = file.rows.refused.count | file.rows.due.count | file.rows.held.count;
         assert_eq!(plan.sent.count, allowed & present, "{file:?}");
         assert!(allowed > 0 || plan.steps.is_empty(), "{file:?}");
         assert_eq!(plan.needs_run, plan.sent.count == REFUSED, "{file:?}");
-        assert!(retry(&Delivery { is_retired: true, ..alone(&file) }, false).is_err());
+        assert!(retry(&Delivery { is_retired: true, ..alone(&file) }, Statements::default()).is_err());
     }
 }
 
 #[test]
 fn the_retry_of_a_set_or_run_is_the_retry_of_each_file() {
-    let members: Vec<_> = files(2).step_by(211).collect();
-    for named in files(1).step_by(199) {
+    // A file that was not approved and cannot be replaced refuses the whole plan.
+    let is_possible = |file: &File| file.replacing.accepts_retry || !file.was_not_approved;
+    let members: Vec<_> = files(2).step_by(211).filter(is_possible).collect();
+    for named in files(1).step_by(199).filter(is_possible) {
         for (member, is_run) in members.iter().flat_map(|member| [(member, false), (member, true)]) {
             let whole = Delivery { beneath: vec![member.clone()], is_run, ..alone(&named) };
-            let each = [member, &named].map(|file| steps(retry(&alone(file), false))).concat();
-            assert_eq!(steps(retry(&whole, false)), each);
+            let each = [member, &named].map(|file| steps(retry(&alone(file), Statements::default()))).concat();
+            assert_eq!(steps(retry(&whole, Statements::default())), each);
         }
     }
 }
@@ -183,16 +188,39 @@ fn only_an_explicit_choice_sends_the_rows_in_the_delivered_files_of_a_set_again(
 #[test]
 fn only_an_explicit_confirmation_replaces_an_unknown_file_or_overturns_an_outcome() {
     for file in files(1) {
-        assert!(resend(&alone(&file), false, false).has(Effect::SendCopy));
-        let is_replaced = file.replaceable.is_some() && file.arrival != Arrival::Delivered;
-        assert_eq!(resend(&alone(&file), true, false).has(Effect::SendCopy), !is_replaced);
+        let is_replaced = file.replacing.accepts_retry && file.arrival != Arrival::Delivered;
+        let replacement = replace_missing(&alone(&file), Statements::default());
+        assert_eq!(replacement.is_some_and(|plan| plan.is_ok()), is_replaced, "{file:?}");
+        let copied = copy(&alone(&file), Copying { is_stored: true, ..Copying::default() });
+        assert_eq!(copied.is_ok(), file.arrival == Arrival::Delivered, "{file:?}");
     }
     let delivered = alone(&File { recorded_outcome: Some(true), ..files(1).next().unwrap() });
-    assert_eq!(settle(&delivered, true, true), Err(Obstacle::AlreadyRecorded));
-    assert_eq!(settle(&delivered, false, false), Err(Obstacle::OppositeRecorded));
-    assert_eq!(settle(&delivered, false, true).unwrap().sent.count, CONTENTS);
+    assert_eq!(settle(&delivered, true, true, false), Err(Obstacle::AlreadyRecorded));
+    assert_eq!(settle(&delivered, false, false, false), Err(Obstacle::OppositeRecorded));
+    assert_eq!(settle(&delivered, false, true, false).unwrap().sent.count, CONTENTS);
     let refused = alone(&File { is_refused_by_partner: true, ..delivered.named });
-    assert!(settle(&refused, false, false).unwrap().has(Effect::RecordNotDelivered));
+    assert!(settle(&refused, false, false, false).unwrap().has(Effect::RecordNotDelivered));
+}
+
+#[test]
+fn a_file_under_the_final_name_must_be_removed_unless_it_is_not_ours_and_may_be_overwritten() {
+    use FoundFile::{Another, Ours, PossiblyOurs};
+    use Obstacle::{CannotOverwrite, FileStillThere};
+    for (found, overwrite, file_removed, expected) in [
+        (None, Overwrite::NotAgreed, false, None),
+        (None, Overwrite::Unsupported, true, Some(CannotOverwrite)),
+        (Some(Ours), Overwrite::Agreed, false, Some(FileStillThere)),
+        (Some(Ours), Overwrite::NotAgreed, true, None),
+        (Some(PossiblyOurs), Overwrite::NotAgreed, false, Some(FileStillThere)),
+        (Some(PossiblyOurs), Overwrite::Agreed, false, None),
+        (Some(Another), Overwrite::NotAgreed, false, Some(FileStillThere)),
+        (Some(Another), Overwrite::Agreed, false, None),
+    ] {
+        let replacing = Replacing { accepts_retry: true, found, ..Replacing::default() };
+        let file = File { arrival: Arrival::NotDelivered, replacing, ..File::default() };
+        let plan = retry(&alone(&file), Statements { overwrite, file_removed, ..Statements::default() });
+        assert_eq!(plan.err().map(|refused| refused.why), expected, "{found:?} with {overwrite:?}");
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! What the plans of a retry and a give-up say about a job, as advice.
 
 use waybill_rules::job::status::Status;
-use waybill_rules::verbs::{self, Arrival, Delivery, Obstacle, Plan, Refusal};
+use waybill_rules::verbs::{self, Arrival, Delivery, Obstacle, Plan, Refusal, Statements};
 use waybill_store::Pool;
 
 use super::{Advice, is_retry};
@@ -32,7 +32,7 @@ impl Plans {
     pub async fn read(pool: &Pool, record: &Record) -> Result<Self, OperationError> {
         let (job, set) = (JobRef::from(&record.job), record.conditions.set.as_ref());
         let facts = record.facts(pool, Reach::Advice).await?;
-        let mut retry = verbs::retry(&facts, false);
+        let mut retry = verbs::retry(&facts, Statements::PREPARED).map_err(|refused| refused.why);
         if let Ok(plan) = &mut retry {
             rows::count_refusals_in(pool, plan).await?;
         }

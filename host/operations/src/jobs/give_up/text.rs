@@ -8,10 +8,10 @@ use waybill_store::order::ReleasedSerial;
 
 use crate::action::{Action, Input};
 use crate::error::OperationError;
-use crate::explain::{Record, Story, pieces};
+use crate::explain::Record;
 use crate::message::Message;
 use crate::row_words;
-use crate::verbs::wording;
+use crate::verbs::{self, wording};
 use crate::words::{bounded, counted};
 
 /// The most files that a sentence names.
@@ -21,7 +21,6 @@ const MOST_NAMED: usize = 10;
 pub async fn refusal(pool: &Pool, why: Obstacle, found: &Record, facts: &Delivery) -> OperationError {
     let (job, text) = ((&found.job).into(), wording::obstacle(why));
     let message = match (why, &found.conditions.pieces) {
-        (Obstacle::HasPieces, Some(all)) => return pieces::refusal_of_run(all),
         (Obstacle::RowsUndecided, _) if facts.beneath.is_empty() || !facts.is_run => {
             question(found, facts).text(" Choose with ").input(Input::Rows).text(".")
         }
@@ -35,10 +34,7 @@ pub async fn refusal(pool: &Pool, why: Obstacle, found: &Record, facts: &Deliver
             Message::new(format!("Nothing was written off. {}", withdrawn.unwrap_or_default()))
                 .see(Action::Explain(job))
         }
-        _ => {
-            let story = Box::pin(Story::read(pool, job)).await;
-            return story.map_or_else(|unreadable| unreadable, |story| wording::refusal(why, &story));
-        }
+        _ => return verbs::refusal(pool, why, found).await,
     };
     wording::refused(why, message)
 }

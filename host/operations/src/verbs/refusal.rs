@@ -1,0 +1,116 @@
+//! Words the planner's refusal, with the facts about the file that a person needs in order to go on.
+
+use waybill_rules::ids::{DestinationId, TenantId};
+use waybill_rules::policy::Conditions;
+use waybill_rules::verbs::Obstacle;
+use waybill_store::{Pool, ReplacementRefused};
+
+use super::wording;
+use crate::action::{Action, Input, JobRef};
+use crate::error::OperationError;
+use crate::explain::{self, Record, SeenKind, Story, partly_accepted, pieces};
+use crate::message::Message;
+use crate::server_check::cannot_overwrite;
+use crate::words;
+
+/// `record` is that of the file which the obstacle is about.
+pub async fn refusal(pool: &Pool, why: Obstacle, record: &Record) -> OperationError {
+    Box::pin(worded(pool, why, record)).await.unwrap_or_else(|unreadable| unreadable)
+}
+
+async fn worded(pool: &Pool, why: Obstacle, record: &Record) -> Result<OperationError, OperationError> {
+    let Record { job, family, conditions, .. } = record;
+    let (original, text) = (family.original(job), wording::obstacle(why));
+    let explained = |text: String| Message::new(text).see(Action::Explain(job.into()));
+    let message = match why {
+        Obstacle::HasPieces if let Some(all) = &conditions.pieces => return Ok(pieces::refusal_of_run(all)),
+        Obstacle::PartlyAccepted if let Some(answered) = partly_accepted::job_in(family) => {
+            return Ok(partly_accepted::refusal(answered, family));
+        }
+        Obstacle::Purged if let Some(at) = record.purged_at() => Message::new(explain::purged::status(at)),
+        Obstacle::CannotBeRebuilt | Obstacle::NotDelivered | Obstacle::NotKept | Obstacle::RowsNotResendable => {
+            explained(format!("Nothing was created. {text}"))
+        }
+        Obstacle::Barred => barred(conditions),
+        Obstacle::NeedsDecision => {
+            explained(format!("{} Nothing was created.", record.risk_of_replacing().unwrap_or(text)))
+        }
+        Obstacle::CannotOverwrite => {
+            let checked = cannot_overwrite(pool, TenantId(job.tenant), DestinationId(job.destination)).await?;
+            let checked = checked.map_or_default(|at| format!(" It was checked at {at}."));
+            Message::new(format!(
+                "{text}{checked} Nothing was created. Have the partner remove the file, then repeat this without "
+            ))
+            .input(Input::OverwriteAgreement)
+            .text(". If their server has changed: ")
+            .action(Action::CheckServer { tenant: job.tenant, destination: job.destination })
+        }
+        Obstacle::FileStillThere if let Some(seen) = family.seen_file(original) => {
+            if seen.kind == SeenKind::Another {
+                Message::new(format!(
+                    "{} Nothing was created. Have the partner remove it, and confirm that with ",
+                    seen.sentence()
+                ))
+                .input(Input::FileRemoved)
+                .text("; or, if they have agreed to an overwrite, cite that agreement with ")
+                .input(Input::OverwriteAgreement)
+                .text(".")
+            } else {
+                let in_the_way = explain::in_the_way(seen);
+                Message::new(format!("{in_the_way} Nothing was created. Once they have removed it, confirm that with "))
+                    .input(Input::FileRemoved)
+                    .text("; or create a new job with its own key.")
+            }
+        }
+        Obstacle::NotFailed => {
+            let refused =
+                ReplacementRefused::NotReplaceable { status: original.status, failure_reason: original.failure_reason };
+            not_replaceable(&refused, original.into())
+        }
+        Obstacle::SlotTaken => slot_taken(record),
+        Obstacle::NoAttempt => {
+            let state = words::state(job.status, job.failure_reason);
+            Message::new(format!("The job is {state} and has never started, so there is no outcome to settle."))
+        }
+        Obstacle::LossNotAccepted => Message::new(format!("Nothing was changed. {text} ")).action(Action::AcceptLoss),
+        Obstacle::CopyRepeatsAcceptedRows | Obstacle::CopyRepeatsDecidedRows => {
+            let counts = record.standing().filter(|_| why == Obstacle::CopyRepeatsAcceptedRows);
+            let counts = counts.map_or_default(|standing| format!(" Their answer: {}.", standing.summary));
+            Message::new(format!(
+                "Nothing was created. {text}{counts} If the partner has asked for the whole file, repeat this with "
+            ))
+            .input(Input::Anyway)
+            .text(".")
+        }
+        _ => return Ok(wording::refusal(why, &Box::pin(Story::read(pool, job.into())).await?)),
+    };
+    Ok(wording::refused(why, message))
+}
+
+fn barred(conditions: &Conditions) -> Message {
+    // If nothing else bars it, the person has asked not to use the stored file.
+    let rebuilt = || Conditions { replacement_has_file: false, ..conditions.clone() }.bars_replacement();
+    Message::new(conditions.bars_replacement().or_else(rebuilt).unwrap_or_default()).text(if conditions.set.is_some() {
+        " A new job may send its files a second time, so first ask the partner which of them they have kept."
+    } else {
+        " Create a new job instead."
+    })
+}
+
+pub(crate) fn not_replaceable(refused: &ReplacementRefused, original: JobRef) -> Message {
+    Message::new(words::sentence(&refused.to_string()))
+        .text(" Nothing was created. See what you can do: ")
+        .action(Action::Explain(original))
+}
+
+/// Names the replacement that is in the way of another.
+pub(crate) fn slot_taken(Record { job, family, .. }: &Record) -> Message {
+    let said = Message::new(words::sentence(&ReplacementRefused::SlotTaken.to_string()));
+    match family.holder(family.original(job).id) {
+        None => said.text(" It has changed in the meantime; try again."),
+        Some(holder) => {
+            let state = words::state(holder.status, holder.failure_reason);
+            said.text(format!(" It is {}, which is {state}.", holder.id)).see(Action::Explain(holder.into()))
+        }
+    }
+}
