@@ -169,7 +169,7 @@ impl Record {
     }
 
     /// What the partner has refused of this one file, unless their answers disagree or another copy may have been accepted.
-    fn refusal(&self) -> Option<Refusal> {
+    pub(super) fn refusal(&self) -> Option<Refusal> {
         let standing = self.family.standing_of_file(&self.job);
         if self.job.status != Status::Completed || !self.withholds_rows() {
             None

@@ -163,6 +163,21 @@ async fn an_acceptance_withdraws_the_retry_of_a_refused_file_but_not_of_a_row_re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_row_that_is_refused_during_a_dispute_is_retried_before_the_dispute_is_given_up() -> anyhow::Result<()> {
+    let acme = bank("").await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    acme.ok("waybill row resend acme 2 --reason 'they lack it'");
+    report(&acme, "a", "ACCP", &[]).await?;
+    acme.until("waybill status", "Disputed: acme, a").await?;
+    report(&acme, "a", "PART", &["2 RJCT AC04"]).await?;
+    follow_advice(&acme, "a");
+    follow_advice(&acme, "a");
+    assert_eq!(next_file(&acme, "b").await?, [2]);
+    acme.until("waybill status", GREEN).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_acceptance_after_the_resend_of_a_single_row_needs_a_person() -> anyhow::Result<()> {
     let acme = bank("").await?;
     let _host = acme.host().await?;

@@ -12,6 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use waybill_rules::file_set::FileSet;
 use waybill_rules::job::status::Status;
+use waybill_rules::verbs::Refusal;
 use waybill_store::Pool;
 
 use self::plans::Plans;
@@ -134,7 +135,7 @@ fn way_out(record: &Record) -> Option<Action> {
     let has_held_rows = record.was_not_approved() && record.has_undecided_rows();
     ((awaits_approval || has_held_rows || record.needs_person()) && !record.held && !record.is_refused_manifest()).then(
         || {
-            if record.is_only_a_problem() {
+            if record.is_only_a_problem() && record.refusal() != Some(Refusal::SomeRows) {
                 Action::Dismiss(job)
             } else {
                 Action::GiveUp { job, has_rows: record.withholds_rows() }

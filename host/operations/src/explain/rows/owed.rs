@@ -3,6 +3,7 @@
 use waybill_rules::file_set::FileSet;
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::rows::{KeyedQuery, RowsWait};
+use waybill_rules::verbs::Refusal;
 use waybill_store::owed::problems::FileState;
 use waybill_store::rows::of_job::{FateOfRows, OwedByDelivery, RowsOfJob};
 use waybill_store::rows::owed::WhyOwed;
@@ -194,6 +195,13 @@ pub(super) fn step_to_send_rows_again(record: &Record) -> Option<Step> {
 /// The step to recommend if it depends on the owed rows, and not on the file.
 pub(in crate::explain) fn step(record: &Record) -> Option<Step> {
     if let Some(why) = record.contradiction_by_acceptance() {
+        if record.refusal() == Some(Refusal::SomeRows) {
+            let advice = format!(
+                "{why} They have also refused or returned rows. Correct those in your database and retry them, before \
+                 you give this job up."
+            );
+            return Some(Step::new(Action::Retry((&record.job).into()), &advice));
+        }
         let resend = if record.withholds_rows() { ", and resend by key only the rows that they lack" } else { "" };
         let advice = format!(
             "{why} Ask the partner what they have processed{resend}. Then give this job up, which sends nothing."
