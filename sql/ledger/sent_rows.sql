@@ -71,17 +71,14 @@ BEGIN
     ELSIF job.status = 'OutcomeUnknown' THEN
         -- The replacement of a job with an unknown outcome has the same rows, so they have arrived if it has.
         RETURN CASE
-            WHEN EXISTS (
-                SELECT FROM export_jobs
-                WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND status = 'Completed'
-            ) THEN 'arrived'
+            WHEN EXISTS (SELECT FROM jobs_with_keys(job.tenant_id, ARRAY[job.delivery_key]) WHERE status = 'Completed')
+                THEN 'arrived'
             ELSE 'in_doubt'
         END;
     -- A job that was canceled, stopped or rejected has sent nothing. If a job has failed and another job of its key has
     -- completed, only the file of that one counts.
     ELSIF job.status <> 'Failed' OR EXISTS (
-        SELECT FROM export_jobs
-        WHERE tenant_id = job.tenant_id AND delivery_key = job.delivery_key AND status = 'Completed'
+        SELECT FROM jobs_with_keys(job.tenant_id, ARRAY[job.delivery_key]) WHERE status = 'Completed'
     ) THEN
         RETURN 'returned';
     END IF;
@@ -95,10 +92,8 @@ BEGIN
         OR (
             may_have_arrived(job)
             AND EXISTS (
-                SELECT FROM export_jobs
-                WHERE tenant_id = job.tenant_id
-                  AND delivery_key = job.delivery_key
-                  AND failure_reason = 'OriginalDelivered'
+                SELECT FROM jobs_with_keys(job.tenant_id, ARRAY[job.delivery_key])
+                WHERE failure_reason = 'OriginalDelivered'
             )
         )
     ) THEN
