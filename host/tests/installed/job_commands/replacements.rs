@@ -40,8 +40,9 @@ async fn rpl_01_a_replacement_of_a_replacement_is_resolved_to_its_original() -> 
     let words = ["--cannot-upload", "its host was scrapped"];
     let first = db.retried(original, &words)?;
 
-    let taken = db.waybill(&["retry", &first.to_string(), "--reason", "again", words[0], words[1]])?;
-    taken.says(4, &[&format!("retried: {original}"), "SlotTaken", "Queued", &format!("waybill job explain {first}")]);
+    let taken = db.waybill(&["retry", &first.to_string(), "--reason", "again", words[0], words[1], "--json"])?;
+    taken.says(4, &["SlotTaken", "Queued", &format!("waybill job explain {first}")]);
+    assert_eq!(taken.only_json()?["job"], original.to_string());
     db.waybill(&["cancel", &first.to_string()])?.says(0, &["CanceledWhileQueued"]);
     let again = db.waybill(&["retry", &first.to_string(), "--reason", "again", words[0], words[1], "--json"])?;
     again.says(0, &[]);
