@@ -9,7 +9,6 @@ use waybill_store::AttemptEvent;
 use waybill_store::owed::problems::ProblemOfDelivery;
 
 use super::evidence::evidence;
-use super::partner_side::PartnerSide;
 use super::step::Step;
 use crate::words::{bounded, stopped};
 
@@ -99,12 +98,13 @@ impl Alert {
         .to_owned()
     }
 
-    pub(super) fn step(&self, partner: &PartnerSide) -> Step {
+    /// `after_loss` says what is left to do once the file is settled as lost, if it cannot be retried then.
+    pub(super) fn step(&self, after_loss: Option<&str>) -> Step {
         match self {
             Self::FileChanged(_) | Self::FileChangedEarlier => Step::elsewhere(&format!(
                 "Ask the partner whether they received the whole file. If they did, add their answer by hand. If they \
                  did not, settle the job as not delivered. {}",
-                partner.after_loss.as_deref().unwrap_or("It can then be sent again. Giving it up sends nothing.")
+                after_loss.unwrap_or("It can then be sent again. Giving it up sends nothing.")
             )),
             Self::VanishedOnRead => Step::elsewhere(&format!(
                 "If their server removes a file once it is downloaded, {REMEDY}, before anything else is sent."

@@ -156,7 +156,7 @@ fn unknown(job: &Job, family: &Family, partner: &PartnerSide) -> Vec<Step> {
             })],
         },
     };
-    steps.extend(partner.alert.as_ref().map(|alert| alert.step(partner)));
+    steps.extend(partner.alert.as_ref().map(|alert| alert.step(partner.after_loss.as_deref())));
     steps.extend(
         look(job, partner.later_looks, "Check the partner's server now.")
             .map(|step| step.then(Consequence::SettledIfProven)),
@@ -248,7 +248,7 @@ fn completed(job: &Job, family: &Family, partner: &PartnerSide, corrected: bool)
     let look = look(job, partner.later_looks, instruction).map(|step| step.when(condition));
     let correct =
         correct(job, Outcome::NotDelivered, "Correct the recorded outcome.").when(Condition::ShownNotDelivered);
-    [partner.alert.as_ref().map_or_else(|| Step::elsewhere(&first), |alert| alert.step(partner))]
+    [partner.alert.as_ref().map_or_else(|| Step::elsewhere(&first), |alert| alert.step(partner.after_loss.as_deref()))]
         .into_iter()
         .chain(look)
         .chain([correct])

@@ -1,6 +1,7 @@
 //! Plans the verbs that act on a delivery: retry, resend and settle.
 
-use super::facts::{Arrival, Delivery, File, Refusal, Stakes};
+use super::closing::Refusal;
+use super::facts::{Arrival, Delivery, File, Stakes};
 use super::plan::{Effect, LeftOut, Obstacle, Plan, Refused, Step};
 use super::replacement::{Statements, is_candidate, obstacle_to_replacing};
 use super::rows::Rows;

@@ -2,8 +2,8 @@
 
 use uuid::Uuid;
 
+use super::closing::Refusal;
 use super::plan::{Effect, Step};
-use super::replacement::Replacing;
 use super::rows::Rows;
 use crate::status::delivery::FileState;
 
@@ -99,6 +99,45 @@ pub struct Ending {
     pub has_rows_that_may_return: bool,
 }
 
+/// The facts about a file's delivery key that a replacement depends on.
+#[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct Replacing {
+    /// The key's first job, which every replacement names.
+    pub original: Uuid,
+    /// The state of that job allows a replacement.
+    pub accepts_retry: bool,
+    /// A replacement is under way, has delivered the file or may have, or has found it at the partner.
+    pub has_active_retry: bool,
+    pub has_unknown_job: bool,
+    /// The partner has accepted a part of the file of one of its jobs.
+    pub is_partly_accepted: bool,
+    /// It is a failed job that is not a piece.
+    pub is_single_failure: bool,
+    /// It is a run that has built its pieces, and so has no file.
+    pub has_only_pieces: bool,
+    /// It is a resend, and a later resend has delivered the same file.
+    pub is_superseded: bool,
+    /// It must be the bytes that were built before, as for a resend, a piece and the files of a set.
+    pub cannot_be_built: bool,
+    /// Later jobs have passed it, its set has ended, or its file is gone.
+    pub is_barred: bool,
+    /// The same, if a stored file is not used.
+    pub is_barred_if_rebuilt: bool,
+    /// The file may have arrived, a newer one has its name, or the delivery was canceled or is too late.
+    pub has_risk: bool,
+    /// What the last check found under its name. It is `None` for a file that a person has adopted, and for the occupied
+    /// name of a file of a set, which its replacement checks again.
+    pub found: Option<FoundFile>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FoundFile {
+    Ours,
+    PossiblyOurs,
+    Another,
+}
+
 /// The state of a file's delivery key, with all its jobs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Arrival {
@@ -107,12 +146,6 @@ pub enum Arrival {
     Unknown,
     Delivered,
     NotDelivered,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Refusal {
-    WholeFile,
-    SomeRows,
 }
 
 /// The rows that the partner lacks, or may lack. Accepted and written-off rows are in none of these groups.

@@ -5,6 +5,7 @@
 //! console's dialog and the execution use the same plan. Only the guards in the database can refuse a step after that,
 //! except for one that marks rows to be sent again, which `waybill_operations::rows::release` checks once more.
 
+mod closing;
 mod deliveries;
 mod facts;
 mod give_up;
@@ -15,12 +16,13 @@ mod rows;
 #[cfg(test)]
 mod tests;
 
+pub use closing::{Closing, Refusal, RowsDecision};
 pub use deliveries::{
     Copying, copy, obstacle_to_settling, replace_missing, resend_rows, retry, retry_rows, settle, write_off_rows,
 };
-pub use facts::{Arrival, Delivery, Ending, File, Refusal, Stakes};
-pub use give_up::{Closing, GiveUp, GivingUpAs, RowsDecision, give_up, give_up_as_one};
+pub use facts::{Arrival, Delivery, Ending, File, FoundFile, Replacing, Stakes};
+pub use give_up::{GiveUp, GivingUpAs, give_up, give_up_as_one};
 pub use plan::{Effect, LeftOut, Obstacle, Plan, Refused, Step};
-pub use replacement::{FoundFile, Overwrite, Replacing, Statements, obstacle_to_replacing};
+pub use replacement::{Overwrite, Statements, obstacle_to_replacing};
 pub use resume::{Destination, Statement, Waits, resume};
 pub use rows::{Rows, Sum};

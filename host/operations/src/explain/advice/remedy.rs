@@ -178,7 +178,7 @@ fn completed(record: &Record, steps: &Steps<'_>) -> Option<Advice> {
         return Some(in_own_words(&step));
     }
     after_an_answer(record, steps)
-        .or_else(|| record.partner.alert.as_ref().map(|alert| in_own_words(&alert.step(partner))))
+        .or_else(|| record.partner.alert.as_ref().map(|alert| in_own_words(&alert.step(record.after_loss()))))
         .or_else(|| conditions::step_for_unknown_result(&record.conditions).as_ref().map(in_own_words))
         .or_else(|| is_overdue.then(|| ("Ask the partner for their answer.".to_owned(), None)))
         .or_else(|| Some((crate::standing::advice_on_unmatched(partner.standing.as_ref()?)?, None)))
