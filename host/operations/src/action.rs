@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
+use waybill_rules::verbs::RowsDecision;
 
 /// A job of a tenant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -44,6 +45,9 @@ pub enum Action {
         job: JobRef,
         /// The person must say what becomes of its rows.
         has_rows: bool,
+        /// The decisions about its rows that are possible.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        choices: Vec<RowsDecision>,
     },
     /// Sends what was refused or not delivered in a set or a run, or builds a file again that was not approved.
     Retry(JobRef),
@@ -55,6 +59,11 @@ pub enum Action {
     },
     /// Says whether the ledger still applies after a change of the receiver or the source.
     AnswerQuestion {
+        tenant: Uuid,
+        destination: Uuid,
+    },
+    /// Confirms that the ledger has every row that the partner has.
+    ConfirmLedger {
         tenant: Uuid,
         destination: Uuid,
     },
@@ -79,7 +88,13 @@ pub enum Action {
         by_second_person: bool,
     },
     /// Unblocks the jobs that wait behind this one in the delivery order.
-    ReleaseTurn(JobRef),
+    ReleaseTurn {
+        #[serde(flatten)]
+        job: JobRef,
+        /// The outcome is unknown, and stays so.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_unknown: bool,
+    },
     /// Declares that the file which this job failed on is ours to replace.
     Adopt(JobRef),
     /// Sends the kept bytes of a delivered file once more.
@@ -183,6 +198,16 @@ pub enum Input {
 }
 
 impl Action {
+    pub const fn is_retry(&self) -> bool {
+        matches!(
+            self,
+            Self::Retry(_)
+                | Self::ReleaseRows { .. }
+                | Self::ReleaseRefusedRows { .. }
+                | Self::Replace { is_unknown: false, .. }
+        )
+    }
+
     /// The inputs that the person must still supply.
     pub fn asks_for(&self) -> Vec<Input> {
         match self {
@@ -209,7 +234,8 @@ impl Action {
             | Self::GiveUp { .. }
             | Self::ReleaseRows { .. }
             | Self::Approve { .. }
-            | Self::ReleaseTurn(_)
+            | Self::ConfirmLedger { .. }
+            | Self::ReleaseTurn { .. }
             | Self::Adopt(_)
             | Self::Retry(_)
             | Self::Resend(_)

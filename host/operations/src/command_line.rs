@@ -3,6 +3,7 @@
 use serde_json::Value;
 use uuid::Uuid;
 use waybill_rules::ids::{DestinationId, TenantId};
+use waybill_rules::verbs::RowsDecision;
 
 use crate::action::{Action, Input, JobRef, Outcome};
 use crate::message::{Message, Segment};
@@ -17,11 +18,49 @@ pub fn message(message: &Message) -> String {
     shown.collect()
 }
 
-/// The complete command of an action.
+/// The names that a command uses in place of ids.
+#[derive(Default)]
+pub struct Names<'a> {
+    /// A job and its delivery key.
+    pub job: Option<(Uuid, &'a str)>,
+    pub destination: Option<(Uuid, &'a str)>,
+    /// The option that names the tenant, after a blank. It is empty if there is only one tenant.
+    pub tenant_option: Option<String>,
+    /// The parameters of a new job, each as `name=value`.
+    pub scope: Option<Vec<String>>,
+}
+
+/// The complete command of an action, with ids.
 pub fn command(action: &Action) -> String {
-    let mut words = vec!["waybill".to_owned(), known_part(action)];
-    words.extend(action.asks_for().into_iter().map(option).map(|(name, value)| format!("{name} {value}")));
+    command_with(action, &Names::default())
+}
+
+pub fn command_with(action: &Action, names: &Names<'_>) -> String {
+    let mut words = vec!["waybill".to_owned(), known_part(action, names)];
+    for input in action.asks_for() {
+        let (name, placeholder) = option(input);
+        match (input, action, &names.scope) {
+            (Input::Scope, Action::Create { .. }, Some(scope)) => {
+                words.extend(scope.iter().map(|pair| format!("{name} {pair}")));
+            }
+            (Input::Rows, Action::GiveUp { choices, .. }, _) => words.push(format!("{name} {}", one_of(choices))),
+            _ => words.push(format!("{name} {placeholder}")),
+        }
+    }
     words.join(" ")
+}
+
+fn one_of(choices: &[RowsDecision]) -> String {
+    let word = |decision: &RowsDecision| match decision {
+        RowsDecision::Owed => "owed",
+        RowsDecision::AllOwed => "all-owed",
+        RowsDecision::Held => "held",
+        RowsDecision::WrittenOff => "written-off",
+    };
+    match choices {
+        [only] => word(only).to_owned(),
+        _ => format!("'{}'", choices.iter().map(word).collect::<Vec<_>>().join("|")),
+    }
 }
 
 /// The command that resumes a destination.
@@ -29,9 +68,16 @@ pub fn resume(DestinationId(destination): DestinationId, TenantId(tenant): Tenan
     command(&Action::ResumeDestination { tenant, destination })
 }
 
-fn known_part(action: &Action) -> String {
+fn known_part(action: &Action, names: &Names<'_>) -> String {
+    let of = |tenant: &Uuid| names.tenant_option.clone().unwrap_or_else(|| format!(" --tenant {tenant}"));
+    let partner =
+        |id: &Uuid| names.destination.filter(|(own, _)| own == id).map_or(id.to_string(), |(_, name)| name.to_owned());
     // A whole id needs no tenant, and means the same job even after its key has got a replacement.
-    let on = |verb: &str, job: &JobRef| format!("job {verb} {}", job.id);
+    let on = |verb: &str, job: &JobRef| match names.job.filter(|(own, _)| *own == job.id) {
+        Some((_, key)) => format!("job {verb} {key}{}", of(&job.tenant)),
+        None => format!("job {verb} {}", job.id),
+    };
+    let at = |verb: &str, destination, tenant| format!("{verb} {}{}", partner(destination), of(tenant));
     let named = |attempt: &Option<Uuid>| attempt.map_or_else(String::new, |id| format!(" --attempt {id}"));
     let outcome = |outcome: &Outcome| match outcome {
         Outcome::Completed => "--outcome delivered",
@@ -45,15 +91,17 @@ fn known_part(action: &Action) -> String {
         Action::Approve { job, checksum: Some(checksum), .. } => {
             format!("{} --checksum {checksum}", on("approve", job))
         }
-        Action::Dismiss(job) | Action::ReleaseTurn(job) | Action::GiveUp { job, .. } => on("give-up", job),
+        Action::ReleaseTurn { job, is_unknown: true } => on("give-up", job) + " --anyway",
+        Action::Dismiss(job) | Action::ReleaseTurn { job, .. } | Action::GiveUp { job, .. } => on("give-up", job),
         Action::Retry(job) | Action::ReleaseRows { job, .. } | Action::ReleaseRefusedRows { job, .. } => {
             on("retry", job)
         }
-        Action::RunNow { tenant, destination } => format!("partner run {destination} --tenant {tenant}"),
-        Action::ListOwedRows { tenant, destination } => format!("row owed {destination} --tenant {tenant}"),
+        Action::RunNow { tenant, destination } => at("partner run", destination, tenant),
+        Action::ListOwedRows { tenant, destination } => at("row owed", destination, tenant),
         Action::AnswerQuestion { tenant, destination } => {
-            format!("partner resume {destination} --tenant {tenant} --answer YES_OR_NO")
+            at("partner resume", destination, tenant) + " --answer YES_OR_NO"
         }
+        Action::ConfirmLedger { tenant, destination } => at("partner resume", destination, tenant) + " --rows-complete",
         Action::Adopt(job) => on("adopt", job),
         Action::Resend(job) => on("resend", job),
         Action::ResendRows(job) => format!("{} --build-anew", on("resend", job)),
@@ -71,22 +119,19 @@ fn known_part(action: &Action) -> String {
             let verb = if *is_unknown { on("resend", job) + " --anyway" } else { on("retry", job) };
             if *file_removed { verb + " --file-removed" } else { verb }
         }
-        Action::Create { tenant, destination: None, .. } => format!("job create --tenant {tenant}"),
+        Action::Create { tenant, destination: None, .. } => format!("job create{}", of(tenant)),
         Action::Create { tenant, destination: Some(id), .. } => {
-            format!("job create --tenant {tenant} --destination {id}")
+            format!("job create{} --destination {}", of(tenant), partner(id))
         }
-        Action::ListJobs { tenant } => format!("job list --tenant {tenant}"),
-        Action::ListDestinations { tenant } => format!("partner list --tenant {tenant}"),
-        Action::CheckServer { destination, .. } => format!("partner check {destination}"),
+        Action::ListJobs { tenant } => format!("job list{}", of(tenant)),
+        Action::ListDestinations { tenant } => format!("partner list{}", of(tenant)),
+        Action::CheckServer { destination, .. } => format!("partner check {}", partner(destination)),
         Action::EnableDestination { tenant, destination } | Action::ResumeDestination { tenant, destination } => {
-            format!("partner resume {destination} --tenant {tenant}")
+            at("partner resume", destination, tenant)
         }
         Action::AcceptLoss => "database accept --help".to_owned(),
     }
 }
-
-/// The placeholder for what becomes of the rows of a delivery that is given up.
-pub(crate) const ANY_ROWS_DECISION: &str = "'owed|held|written-off'";
 
 /// An input's option, and the placeholder for its value.
 const fn option(input: Input) -> (&'static str, &'static str) {
@@ -105,7 +150,7 @@ const fn option(input: Input) -> (&'static str, &'static str) {
         Input::FileRemoved => ("--file-removed", ""),
         Input::Checksum => ("--checksum", "SHA256"),
         Input::FileOfSet => ("--file", "NAME"),
-        Input::Rows => ("--rows", ANY_ROWS_DECISION),
+        Input::Rows => ("--rows", "DECISION"),
         Input::Anyway => ("--anyway", ""),
         Input::Actor => ("--as", "YOU"),
     }

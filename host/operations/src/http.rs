@@ -28,13 +28,13 @@ pub fn request(action: &Action) -> String {
         Action::Look(job) => on("POST", job, "/looks"),
         Action::Dismiss(job) => format!("POST /v1/dismissals?tenant={}", job.tenant),
         Action::Approve { job, .. } => on("POST", job, "/approvals"),
-        Action::ReleaseTurn(job) => on("POST", job, "/releases"),
+        Action::ReleaseTurn { job, .. } => on("POST", job, "/releases"),
         Action::GiveUp { job, .. } => on("POST", job, "/give-up"),
         Action::RunNow { tenant, destination } => format!("POST /v1/destinations/{destination}/runs?tenant={tenant}"),
         Action::ListOwedRows { tenant, destination } => {
             format!("GET /v1/destinations/{destination}/owed-rows?tenant={tenant}")
         }
-        Action::AnswerQuestion { tenant, destination } => {
+        Action::AnswerQuestion { tenant, destination } | Action::ConfirmLedger { tenant, destination } => {
             format!("POST /v1/destinations/{destination}/row-confirmations?tenant={tenant}")
         }
         Action::Retry(job) => on("POST", job, "/actions/retry"),
@@ -76,6 +76,7 @@ pub struct VerbRequest {
 /// `None` unless the action is a retry, a resend, a settlement, giving up or resuming.
 pub fn verb_request(action: &Action) -> Option<VerbRequest> {
     let on = |job: &JobRef, verb: &str| format!("/v1/jobs/{}/actions/{verb}?tenant={}", job.id, job.tenant);
+    let resume = |tenant, destination| format!("/v1/destinations/{destination}/actions/resume?tenant={tenant}");
     let (path, body) = match action {
         Action::Retry(job) | Action::ReleaseRows { job, .. } | Action::ReleaseRefusedRows { job, .. } => {
             (on(job, "retry"), json!({}))
@@ -94,12 +95,16 @@ pub fn verb_request(action: &Action) -> Option<VerbRequest> {
         Action::Correct { job, attempt, to, is_refused } => {
             (on(job, "settle"), json!({ "outcome": to, "attempt": attempt, "anyway": !is_refused }))
         }
-        Action::GiveUp { job, .. } | Action::Dismiss(job) | Action::ReleaseTurn(job) => (on(job, "give-up"), json!({})),
+        Action::GiveUp { job, .. } | Action::Dismiss(job) | Action::ReleaseTurn { job, is_unknown: false } => {
+            (on(job, "give-up"), json!({}))
+        }
+        Action::ReleaseTurn { job, .. } => (on(job, "give-up"), json!({ "anyway": true })),
+        Action::ConfirmLedger { tenant, destination } => {
+            (resume(tenant, destination), json!({ "rows_complete": true }))
+        }
         Action::AnswerQuestion { tenant, destination }
         | Action::EnableDestination { tenant, destination }
-        | Action::ResumeDestination { tenant, destination } => {
-            (format!("/v1/destinations/{destination}/actions/resume?tenant={tenant}"), json!({}))
-        }
+        | Action::ResumeDestination { tenant, destination } => (resume(tenant, destination), json!({})),
         _ => return None,
     };
     let answer = matches!(action, Action::AnswerQuestion { .. }).then_some("answer");

@@ -16,8 +16,8 @@ use crate::words::{at, bounded, counted, grouped};
 pub(crate) const ANSWERS_CONFLICT: &str =
     "The partner's answers conflict: they both refused and accepted the file, or a row in it.";
 pub(crate) const ACCEPTED_THEN_REFUSED: &str = "The partner accepted a file and later refused it, so ask which of its \
-    rows they processed. Retry only if they processed none. Otherwise send the missing rows with `waybill row \
-    resend`, then give this job up and write off the rest.";
+    rows they processed. Retry only if they processed none. Otherwise resend the missing rows by key, \
+    then give this job up and write off the rest.";
 /// Why the refused rows of a file from before a restore are not sent again all at once, and what to do instead.
 pub(crate) const AFTER_A_LOSS: &str = "The database lost data after this file was sent, so its refused rows may already have been sent again. Ask \
      the partner which rows are still missing, resend those by key, and give up this job.";

@@ -58,7 +58,7 @@ impl Operation for Settle {
         let Self { outcome, attempt, anyway, failure_reason, dry_run, .. } = self.clone();
         // After a restore, a recorded failure is not final: a retry that delivered the file may have been lost.
         let anyway = anyway || record.key_in_doubt();
-        let plan_with = |anyway| verbs::settle(&facts, outcome == Outcome::Completed, anyway, attempt.is_some());
+        let plan_with = |anyway| verbs::settle(&facts, outcome == Outcome::Completed, anyway, attempt);
         let plan = plan_with(anyway || dry_run);
         let mut execution =
             Execution::begin(execution::planned(context, &record, plan).await?, self.confirm.as_deref(), dry_run)?;

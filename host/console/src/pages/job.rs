@@ -34,7 +34,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
         visit.ask(ListJobs { delivery_key: Some(job.delivery_key.clone()), ..ListJobs::default() }),
     )?;
     let destinations =
-        if job.status == "Queued" { visit.ask(ListDestinations { retired: true }).await? } else { Vec::new() };
+        if job.status == "Queued" { visit.ask(ListDestinations { retired: false }).await? } else { Vec::new() };
     let actions = Actions { visit, job, story: &story, destinations: &destinations };
     let answers = answers::of_job(visit, job).await?;
     let to_approve = approval::cards(visit, job, &actions.recommended()).await;

@@ -9,7 +9,6 @@ use waybill_api::verbs::{GiveUp, Resend, Resume, Retry, Settle};
 use waybill_operations::destinations::DestinationSummary;
 use waybill_operations::explain::{Consequence, JobAdvice, OfferedStep, Recommendation, Story};
 use waybill_operations::jobs::JobSummary;
-use waybill_operations::words::without_commands;
 use waybill_operations::{Action, Input, Outcome};
 use waybill_rules::access::AccessRole;
 use waybill_store::rows::owed::WhyOwed;
@@ -44,7 +43,7 @@ struct Offer<'a> {
 
 impl Offer<'_> {
     fn meaning(&self, action: &Action) -> Option<String> {
-        self.next.iter().find(|step| step.action.as_ref() == Some(action)).map(means)
+        self.next.iter().find(|step| step.action.as_ref() == Some(action)).map(|step| step.means.clone())
     }
 
     /// True if a replacement would send the kept file, and could build a new one instead.
@@ -100,7 +99,7 @@ impl Actions<'_> {
         let steps: Vec<_> = self.story.next.iter().filter(|step| self.is_for_lost_file(step)).collect();
         html! { @if !steps.is_empty() { div.advice.if-lost {
             p.faint { "If the partner cannot find the file:" }
-            div.buttons { @for step in steps { @if let Some(action) = &step.action { (self.button(action, &means(step))) } } }
+            div.buttons { @for step in steps { @if let Some(action) = &step.action { (self.button(action, &step.means)) } } }
         } } }
     }
 
@@ -137,12 +136,15 @@ impl Actions<'_> {
                 || (gives_up(action) && self.story.way_out.is_some())
                 || (matches!(action, Action::Reconcile { .. }) && settlement(&self.offer()).is_some())
         };
+        // The first step is the recommendation, whose text is at the top of the page.
+        let is_first_shown =
+            self.story.recommended.is_some() && self.story.next.first().is_some_and(|step| step.action.is_none());
         html! {
             ul.rows {
-                @for step in self.story.next.iter().filter(|step| !self.is_for_lost_file(step) && !step.action.as_ref().is_some_and(is_elsewhere)) {
+                @for step in self.story.next.iter().skip(is_first_shown.into()).filter(|step| !self.is_for_lost_file(step) && !step.action.as_ref().is_some_and(is_elsewhere)) {
                     li {
-                        div { (prose(self.visit, &means(step))) }
-                        @if let Some(action) = &step.action { (self.button(action, &means(step))) }
+                        div { (prose(self.visit, &step.means)) }
+                        @if let Some(action) = &step.action { (self.button(action, &step.means)) }
                     }
                 }
                 @if let Some(form) = self.way_out().filter(|_| by_row).and_then(|action| form(&self.offer(), action, false)) {
@@ -213,14 +215,14 @@ fn settlement(offer: &Offer<'_>) -> Option<Form> {
     let (visit, recommended) = (offer.visit, offer.recommended?);
     let Some(Action::Reconcile { job, attempt, .. }) = &recommended.action else { return None };
     let outcomes = offer.next.iter().filter_map(|step| match &step.action {
-        Some(Action::Reconcile { job: its, outcome, .. }) if its == job => Some((*outcome, means(step))),
+        Some(Action::Reconcile { job: its, outcome, .. }) if its == job => Some((*outcome, &step.means)),
         _ => None,
     });
     let choice = html! { fieldset.choices {
         legend { "What has happened?" }
         @for (outcome, means) in outcomes { label.check {
             input type="radio" name="outcome" required value=(json!(outcome).as_str().unwrap_or_default());
-            span { b { "It was " (said(outcome)) } small { (prose(visit, &means)) } }
+            span { b { "It was " (said(outcome)) } small { (prose(visit, means)) } }
         } }
     } };
     Some(decision(Form::new::<Settle>("Settle", json!({ "job": job.id, "attempt": attempt })).with(choice)))
@@ -233,7 +235,7 @@ fn is_approver(visit: &Visit<'_>) -> bool {
 }
 
 const fn gives_up(action: &Action) -> bool {
-    matches!(action, Action::GiveUp { .. } | Action::Dismiss(_) | Action::ReleaseTurn(_))
+    matches!(action, Action::GiveUp { .. } | Action::Dismiss(_) | Action::ReleaseTurn { .. })
 }
 
 fn decision(form: Form) -> Form {
@@ -247,12 +249,6 @@ fn rarely_needed(fields: &Html) -> Html {
 
 fn said(outcome: Outcome) -> &'static str {
     if outcome == Outcome::Completed { "delivered" } else { "not delivered" }
-}
-
-/// What a step means, without what only a terminal needs, and with the states as pages call them.
-fn means(step: &OfferedStep) -> String {
-    let text = step.means.replace(" (generated, or set with --key)", "");
-    without_commands(&text.replace("as Completed", "as Delivered").replace("Failed/NotDelivered", "Failed"))
 }
 
 pub(super) fn scope_lines(job: &JobSummary) -> impl Iterator<Item = String> {
@@ -281,10 +277,10 @@ fn form(page: &Offer<'_>, action: &Action, is_held: bool) -> Option<Form> {
         Action::Dismiss(job) => dismiss(job.id),
         Action::Approve { job, checksum: None, .. } => Form::new::<holds::ApproveJob>("Approve", json!({ "job": job.id })).reason(),
         Action::Approve { job, checksum: Some(ref checksum), by_second_person } => kept_files::approval(page.visit, shown, job.id, checksum, by_second_person),
-        Action::ReleaseTurn(job) => Form::new::<GiveUp>(GIVE_UP, json!({ "job": job.id, "anyway": true })).reason(),
+        Action::ReleaseTurn { job, is_unknown } => Form::new::<GiveUp>(GIVE_UP, json!({ "job": job.id, "anyway": is_unknown })).needing(AccessRole::Operator).reason(),
         Action::GiveUp { job, .. } if shown.awaits_approval && is_approver(page.visit) => Form::new::<GiveUp>("Refuse", json!({ "job": job.id }))
             .means("The file is not sent. Your name and reason go to the operators, and to whoever approves the next version.").reason(),
-        Action::GiveUp { job, has_rows } => super::rows::give_up(job.id, has_rows, shown),
+        Action::GiveUp { job, ref choices, .. } => super::rows::give_up(job.id, choices),
         Action::Retry(job) if shown.pieces.is_some() => Form::new::<Retry>(RETRY, json!({ "job": job.id })).reason().with(rarely_needed(&cannot_upload)),
         Action::Retry(job) => Form::new::<Retry>(RETRY, json!({ "job": job.id })).reason(),
         Action::ReleaseRows { job, .. } | Action::ReleaseRefusedRows { job, .. } => Form::new::<Retry>(&format!("Retry the {} rows", shown.standing.as_ref().map_or("refused", |one| one.refused_or_returned())), json!({ "job": job.id })).reason(),
@@ -296,7 +292,7 @@ fn form(page: &Offer<'_>, action: &Action, is_held: bool) -> Option<Form> {
         Action::StartNow { job, version } => Form::new::<job_changes::EditJob>("Start now", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "start_now": true })),
         Action::Edit { job, version } => Form::new::<job_changes::EditJob>("Change the job", json!({ "job": job.id, "if_match": job_tag(version, "Queued"), "scope": {} }))
             .with(parameters)
-            .with(html! { label { "Destination" select name="destination" { @for one in all { option value=(one.destination) selected[one.destination == shown.destination] { (one.name) } } } } })
+            .with(html! { label { "Destination" select name="destination" { @if all.iter().all(|one| one.destination != shown.destination) { option value=(shown.destination) selected { (shown.destination_name) } } @for one in all { option value=(one.destination) selected[one.destination == shown.destination] { (one.name) } } } } })
             .with(optional("not_before", "datetime-local", "New start time", "Leave blank to keep the current start time.")),
         Action::Create { destination: Some(destination), needs_key, .. } => {
             let form = Form::new::<job_changes::CreateJob>("Create a new job", json!({ "destination": destination })).with(parameters);
@@ -329,11 +325,11 @@ fn form(page: &Offer<'_>, action: &Action, is_held: bool) -> Option<Form> {
             }))
         }),
         Action::Show(_) | Action::Explain(_) | Action::Watch(_) | Action::Create { .. } | Action::ListJobs { .. } | Action::ListDestinations { .. }
-        | Action::CheckServer { .. } | Action::AnswerQuestion { .. } | Action::ListOwedRows { .. } | Action::AcceptLoss => return None,
+        | Action::CheckServer { .. } | Action::AnswerQuestion { .. } | Action::ConfirmLedger { .. } | Action::ListOwedRows { .. } | Action::AcceptLoss => return None,
     })
 }
 
 /// Gives up a missing file, or a delivery of which nothing can leave, blocks or is owed. It only has to close the problem.
 pub(super) fn dismiss(id: Uuid) -> Form {
-    Form::new::<GiveUp>(GIVE_UP, json!({ "job": id })).reason()
+    Form::new::<GiveUp>(GIVE_UP, json!({ "job": id })).needing(AccessRole::Operator).reason()
 }

@@ -3,6 +3,7 @@
 use maud::{Html, html};
 use serde_json::{Value, json};
 use uuid::Uuid;
+use waybill_api::requests::owed::DismissJobs;
 use waybill_api::requests::row_lists::ReadRowValues;
 use waybill_api::verbs::{GiveUp, Retry};
 use waybill_operations::row_words::{money, why_owed};
@@ -11,6 +12,7 @@ use waybill_operations::rows::{
 };
 use waybill_operations::words::{bounded, counted, sentence};
 use waybill_operations::{Refusal, command_line};
+use waybill_rules::access::AccessRole;
 use waybill_store::answers::read::RefusalDecision;
 
 use crate::visit::Visit;
@@ -83,7 +85,7 @@ pub(super) fn markup(
 ) -> Html {
     let lines = &table.lines;
     let any = |has: fn(&ListedRow) -> bool| lines.iter().any(|line| has(&line.row));
-    let may_decide = (visit.may::<Retry>() || visit.may::<GiveUp>()) && any(|row| row.can_give_up);
+    let may_decide = (visit.may::<Retry>() || visit.may::<DismissJobs>()) && any(|row| row.can_give_up);
     let has_both_origins =
         [true, false].into_iter().all(|one| lines.iter().any(|line| line.has_current_values == Some(one)));
     // The first of the query's columns names the row, so it stands beside the key.
@@ -225,7 +227,10 @@ pub(super) fn retry(title: &str, known: Value) -> Form {
 }
 
 pub(super) fn give_up(title: &str, known: Value) -> Form {
-    Form::new::<GiveUp>(title, known).means("What you give up is written off, and is not sent again.").reason()
+    Form::new::<GiveUp>(title, known)
+        .needing(AccessRole::Operator)
+        .means("What you give up is written off, and is not sent again.")
+        .reason()
 }
 
 /// The buttons for the selected rows. They must be outside the parts of the page that refresh themselves.

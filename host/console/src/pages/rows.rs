@@ -8,9 +8,9 @@ use waybill_api::requests::rows::{ReleaseRows, SkipRows};
 use waybill_api::verbs::{GiveUp, Resume};
 use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::destinations::RETIRED;
-use waybill_operations::jobs::JobSummary;
+use waybill_rules::access::AccessRole;
 use waybill_rules::rows::RowsWait;
-use waybill_store::owed::problems::FileState;
+use waybill_rules::verbs::RowsDecision;
 use waybill_store::rows::owed::WhyOwed;
 
 use crate::visit::Visit;
@@ -108,23 +108,19 @@ pub(super) fn owed(visit: &Visit<'_>, profile: &DestinationProfile) -> Html {
     } }
 }
 
-pub(super) fn give_up(job: Uuid, has_rows: bool, shown: &JobSummary) -> Form {
-    let mut decisions = vec![
-        ("owed", "go into the next file whose query returns them"),
-        ("written_off", "are written off, and will not be sent"),
-        ("held", "are put on hold"),
-    ];
-    let is_refused = matches!(shown.file_state, Some(FileState::RowsRefused | FileState::Contradicted));
-    if is_refused && shown.status == "Completed" && shown.pieces.is_none() {
-        // Refused rows are sent again only by a retry.
-        decisions.retain(|(decision, _)| *decision == "written_off");
-    } else if shown.set.as_ref().is_some_and(|set| (1..set.files).contains(&set.delivered)) {
-        decisions.push(("all_owed", "are all owed, because the partner discards the files that have arrived"));
-    }
+pub(super) fn give_up(job: Uuid, choices: &[RowsDecision]) -> Form {
+    let option = |decision: &RowsDecision| match decision {
+        RowsDecision::Owed => ("owed", "go into the next file whose query returns them"),
+        RowsDecision::AllOwed => ("all_owed", "are all owed, because the partner discards the files that have arrived"),
+        RowsDecision::Held => ("held", "are put on hold"),
+        RowsDecision::WrittenOff => ("written_off", "are written off, and will not be sent"),
+    };
+    let options: Vec<_> = choices.iter().map(option).collect();
     Form::new::<GiveUp>("Give up", json!({ "job": job }))
+        .needing(AccessRole::Operator)
         .means("Nothing more is sent for this delivery, and it stops blocking later jobs.")
         .reason()
-        .with(html! { @if has_rows { (choice("rows", "Its rows", &decisions)) } })
+        .with(html! { @if !options.is_empty() { (choice("rows", "Its rows", &options)) } })
 }
 
 pub(super) fn anyway() -> Html {

@@ -6,6 +6,7 @@ use maud::{Html, html};
 use serde_json::Value;
 use waybill_api::{Operation, Route};
 use waybill_operations::Refusal;
+use waybill_rules::access::AccessRole;
 
 use super::text::prose;
 use crate::visit::Visit;
@@ -52,6 +53,12 @@ impl Form {
 
     pub fn barred(self, why: Option<&'static str>) -> Self {
         Self { barred: why, ..self }
+    }
+
+    /// For a request that the route's other role cannot send.
+    pub fn needing(mut self, role: AccessRole) -> Self {
+        (self.route.role, self.route.other_role) = (role, None);
+        self
     }
 
     /// For a request that only reads: the click that opens the dialog also sends it.

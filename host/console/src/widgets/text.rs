@@ -124,7 +124,7 @@ pub fn place_of(visit: &Visit<'_>, action: &Action) -> (String, &'static str) {
         | Action::GiveUp { job, .. }
         | Action::ReleaseRows { job, .. }
         | Action::Approve { job, .. }
-        | Action::ReleaseTurn(job)
+        | Action::ReleaseTurn { job, .. }
         | Action::Adopt(job)
         | Action::Retry(job)
         | Action::Resend(job)
@@ -140,9 +140,9 @@ pub fn place_of(visit: &Visit<'_>, action: &Action) -> (String, &'static str) {
         }
         Action::ListJobs { .. } => (visit.link("/jobs", &[]), "Jobs"),
         Action::ListDestinations { .. } => (visit.link("/partners", &[]), "Partners"),
-        Action::AnswerQuestion { destination, .. } | Action::RunNow { destination, .. } => {
-            (visit.tab_link(*destination, "rows"), "Open its rows")
-        }
+        Action::AnswerQuestion { destination, .. }
+        | Action::ConfirmLedger { destination, .. }
+        | Action::RunNow { destination, .. } => (visit.tab_link(*destination, "rows"), "Open its rows"),
         Action::ListOwedRows { destination, .. } => {
             (visit.rows_at(&destination.to_string(), "owed"), "List the owed rows")
         }

@@ -25,19 +25,14 @@ impl ChangedQuery {
         !self.0.are_served
     }
 
-    /// Puts the approval before the other steps, in place of any other approval.
-    pub fn offer_approval(&self, job: &Job, steps: &mut Vec<Step>) {
+    pub fn approval(&self, job: &Job) -> Step {
         let caution = if self.0.current_use_period {
             ""
         } else {
             " The current query does not filter by period, so the file may contain rows from other periods."
         };
-        let words = format!(
-            "If the current query is right for this job's period, approve the job.{caution} `waybill partner resume \
-             NAME --new-query` does that for all waiting jobs of a schedule."
-        );
-        steps.retain(|step| !matches!(step.action, Some(Action::Watch(_) | Action::Approve { .. })));
-        steps
-            .insert(0, Step::new(Action::Approve { job: job.into(), checksum: None, by_second_person: false }, &words));
+        let words = format!("If the current query is right for this job's period, approve the job.{caution}");
+        Step::new(Action::Approve { job: job.into(), checksum: None, by_second_person: false }, &words)
+            .with_hint(Some("`waybill partner resume NAME --new-query` does that for all waiting jobs of a schedule."))
     }
 }

@@ -7,17 +7,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
-use waybill_rules::job::status::Status;
 pub use waybill_rules::status::state::DeliveryState;
 use waybill_store::{AutomaticRetryOutlook, AutomaticRetryVerdict, NewerDelivery};
 
 use super::family::Family;
-use super::partner_side::AnswerKind;
-use super::step::Step;
-use crate::action::{Action, JobRef};
-
-pub(super) const NOT_TWICE: &str =
-    "Do not create a new job or send the file another way: the partner could get it twice.";
 
 /// What has become of the delivery key that a job belongs to.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -55,32 +48,6 @@ impl Delivery {
             standing_order: order.map(|order| order.standing_order),
             sentence,
         }
-    }
-
-    /// Adjusts a job's steps to its delivery: removes those that would send the file twice, and adds the delivery's own.
-    pub(super) fn steps(&self, job: &Job, family: &Family, mut steps: Vec<Step>) -> Vec<Step> {
-        if !matches!(job.status, Status::Failed | Status::Canceled | Status::Rejected | Status::Stopped) {
-            return steps;
-        }
-        let deciding = JobRef { tenant: job.tenant, id: self.job };
-        let goes_on = matches!(self.state, DeliveryState::UnderWay | DeliveryState::AwaitsStandingOrder);
-        let is_refused = family.answer(job).is_some_and(|answer| answer.kind == AnswerKind::Refused);
-        if !family.facts().allows_new_job(is_refused) {
-            steps.retain(|step| !matches!(step.action, Some(Action::Create { .. })));
-        }
-        if goes_on {
-            steps.insert(0, Step::new(Action::Watch(deciding), &format!("Wait for the delivery. {NOT_TWICE}")));
-        }
-        if self.state == DeliveryState::AwaitsStandingOrder {
-            let instruction = "If the file must not be sent, cancel the delivery. That also stops automatic retries.";
-            steps.push(Step::new(Action::Cancel(deciding), instruction));
-        }
-        if let Some(newer) = family.newer() {
-            for step in steps.iter_mut().filter(|step| matches!(step.action, Some(Action::Replace { .. }))) {
-                step.instruction = format!("{} {}", step.instruction, older_over_newer(newer));
-            }
-        }
-        steps
     }
 }
 

@@ -5,12 +5,12 @@
 
 use waybill_rules::file_set::FileSet;
 use waybill_rules::job::model::Job;
-use waybill_rules::job::status::{FailureReason, Status};
+use waybill_rules::job::status::Status;
 use waybill_rules::policy::Conditions;
 use waybill_store::owed::problems::ProblemOfDelivery;
 
+use super::Record;
 use super::alert::is_about_changed_file;
-use super::{Record, Story};
 use crate::words::quoted;
 
 /// The most characters of a name or a key.
@@ -25,42 +25,11 @@ pub(super) const CANNOT_BE_COMPLETED: &str = "Ask the partner to discard the fil
 
 /// The same for a set with a ledger, where a new job leaves out the rows that have arrived.
 pub(super) const REST_CAN_FOLLOW: &str = "This set cannot be completed. Ask the partner whether they process or \
-     discard the files that have arrived. Then give the set up, with only the other rows owed, or with all rows (`--rows all-owed`).";
+     discard the files that have arrived. Then give the set up, with only the other rows owed, or with all rows owed.";
 
 /// The advice if the partner has refused the last file of a set with a ledger, and that file has no rows.
 pub(crate) const REFUSED_MANIFEST: &str = "The partner refused the last file of this set, so they may have discarded \
      all its rows. Settle that file as not delivered. You can then retry it, or give the set up and send its rows again.";
-
-/// The explanation of a job. For the job of a set, it covers all files.
-pub(super) fn story(record: &Record) -> Story {
-    let mut story = Story::of_own_file(record);
-    if record.held || record.key_in_doubt() || record.purged_at.is_some() {
-        return story;
-    }
-    if let Some(set) = incomplete(&record.conditions) {
-        let headline = format!("{} to {}.", set.progress().trim_end_matches('.'), record.destination_name());
-        let own = std::mem::replace(&mut story.headline, headline);
-        story.notes.splice(0..0, (record.job.status != Status::Queued).then_some(own));
-        (story.receipt, story.to_the_partner) = (None, to_the_partner(set));
-    }
-    if let Some(words) = story.to_the_partner.strip_prefix('"').filter(|_| record.conditions.resends.is_some()) {
-        story.to_the_partner = format!("\"You got this delivery before. This is about the second copy: {words}");
-    }
-    if let Some(awaited) = awaited_member(record) {
-        let member = Story::of_own_file(awaited);
-        story.notes = std::iter::once(member.headline).chain(member.notes).collect();
-        story.notes.retain(|note| Some(note) != remark(&awaited.conditions).as_ref());
-        // The full explanation shows the status in place of the notes, and the member's steps refer to its cause.
-        let is_disputed = disputed_member(record).is_some();
-        if awaited.job.status == Status::Failed || is_disputed {
-            story.status = format!("{} {}", story.status, story.notes.join(" "));
-        }
-        if is_disputed && awaited.partner.alert.is_some() {
-            story.to_the_partner = member.to_the_partner;
-        }
-    }
-    story
-}
 
 /// The member that the job of a set waits for, and whose notes and advice stand for the set's.
 pub(super) fn awaited_member(record: &Record) -> Option<&Record> {
@@ -77,14 +46,6 @@ pub(super) fn member_with_dispute(conditions: &Conditions, problems: &[ProblemOf
     let (_, members) = conditions.set.as_ref().filter(|set| !set.is_member())?.files.split_last()?;
     let mut disputed = problems.iter().filter(|problem| is_about_changed_file(problem)).filter_map(|one| one.job);
     disputed.find(|job| members.iter().any(|member| member.job == *job))
-}
-
-/// True if the job has failed in the middle of its set and its stored file is gone, as it is after a restore.
-pub(super) fn has_lost_its_file(job: &Job, conditions: &Conditions) -> bool {
-    job.failure_reason == Some(FailureReason::BuildFailed)
-        && !conditions.replacement_has_file
-        && conditions.set.as_ref().is_some_and(|set| set.has_begun && !set.has_ended())
-        && conditions.set.as_ref().and_then(FileSet::missing).is_some_and(|file| file.job == job.id)
 }
 
 /// The set, if this is its own job and the partner has only a part of it, or may have.
@@ -140,7 +101,7 @@ pub(super) fn remark(conditions: &Conditions) -> Option<String> {
 }
 
 /// What the partner can be told of an incomplete set.
-fn to_the_partner(set: &FileSet) -> String {
+pub(super) fn to_the_partner(set: &FileSet) -> String {
     let lists = [
         ("Delivered", names(set, |status| status == Status::Completed)),
         ("May have arrived", names(set, |status| matches!(status, Status::Delivering | Status::OutcomeUnknown))),
@@ -154,7 +115,7 @@ fn to_the_partner(set: &FileSet) -> String {
         .filter(|(_, names)| !names.is_empty())
         .map(|(label, names)| format!("{label}: {names}."))
         .collect();
-    format!("\"The set is not complete. {} {}\"", set.progress(), lists.join(" "))
+    format!("The set is not complete. {} {}", set.progress(), lists.join(" "))
 }
 
 fn names(set: &FileSet, wanted: impl Fn(Status) -> bool) -> String {

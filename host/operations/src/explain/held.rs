@@ -6,9 +6,6 @@ use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_store::{self as store, Pool, StoreError};
 
-use super::step::{Condition, Step};
-use crate::action::{Action, Outcome};
-
 pub(crate) const STATUS: &str = "The job is paused for recovery, and may have been delivered. The database was \
      restored or failed over, so this delivery's history may be incomplete. `waybill \
      database recover` restores the history from the hosts' journals.";
@@ -17,40 +14,7 @@ pub(super) const KEY_IN_DOUBT: &str = "However, the database has since been rest
      successful retry may be missing from the history.";
 
 pub(super) fn to_the_partner(job: &Job) -> String {
-    format!("\"The delivery {} may have reached you. Can you tell us whether you have it?\"", job.delivery_key)
-}
-
-pub(super) fn steps(job: &Job) -> Vec<Step> {
-    vec![
-        Step::new(Action::Look(job.into()), "Check the partner's server for the file."),
-        Step::elsewhere("Ask the partner whether they received this delivery."),
-        Step::new(
-            Action::Reconcile { job: job.into(), attempt: job.attempt, outcome: Outcome::Completed },
-            "Record it as delivered.",
-        )
-        .when(Condition::PartnerHasFile),
-        Step::new(
-            Action::AcceptLoss,
-            "If they do not have it, take the job out of recovery mode. A queued or running job is then sent.",
-        ),
-    ]
-}
-
-/// The steps for a key whose jobs have all ended without a delivery, as far as the restored database knows.
-pub(super) fn steps_of_failed(original: &Job) -> Vec<Step> {
-    vec![
-        Step::new(Action::Look(original.into()), "Check the partner's server for the file."),
-        Step::elsewhere("Ask the partner whether they received this delivery."),
-        Step::new(
-            Action::Reconcile { job: original.into(), attempt: None, outcome: Outcome::Completed },
-            "Record it as delivered.",
-        )
-        .when(Condition::PartnerHasFile),
-        Step::new(
-            Action::AcceptLoss,
-            "If they do not have it, take the job out of recovery mode. It then counts as not delivered again.",
-        ),
-    ]
+    format!("The delivery {} may have reached you. Can you tell us whether you have it?", job.delivery_key)
 }
 
 pub(crate) async fn is_held(pool: &Pool, job: &Job) -> Result<bool, StoreError> {

@@ -1,8 +1,7 @@
 //! What a kept file adds to the explanation of a job: its approval, its resends, and whether a replacement has the same bytes.
 
-use waybill_rules::file_set::FileSet;
 use waybill_rules::job::model::Job;
-use waybill_rules::job::status::{FailureReason, Status};
+use waybill_rules::job::status::Status;
 use waybill_rules::keeping::KeptFile;
 use waybill_rules::policy::Conditions;
 use waybill_rules::shown::literal;
@@ -10,8 +9,7 @@ use waybill_rules::stored_text::SAME_CONTENT;
 
 use super::family::Family;
 use super::sending::Sending;
-use super::step::{Consequence, Step};
-use crate::action::{Action, JobRef};
+use super::step::Consequence;
 use crate::words::{bounded, counted, quoted, shortened, stopped};
 
 /// The most characters of a name or a key.
@@ -108,54 +106,5 @@ pub(crate) fn source_of_replacement(conditions: &Conditions) -> Option<Consequen
         Some(Consequence::SendsKeptFile)
     } else {
         conditions.upload.is_none().then_some(Consequence::BuiltAnew)
-    }
-}
-
-pub(super) fn adjust_steps(job: &Job, conditions: &Conditions, steps: &mut Vec<Step>) {
-    for step in steps.iter_mut().filter(|step| matches!(step.action, Some(Action::Replace { .. }))) {
-        step.consequences.extend(source_of_replacement(conditions));
-    }
-    if is_superseded(job, conditions) {
-        steps.retain(|step| {
-            !matches!(step.action, Some(Action::Replace { .. } | Action::Create { .. } | Action::Adopt(_)))
-        });
-        return;
-    }
-    // Canceling a set that has begun would come too late, unless its next file has failed or awaits an approval.
-    let goes_on =
-        |set: &&FileSet| set.missing().is_some_and(|file| file.status != Status::Failed && !file.kept.awaits_approval);
-    if conditions.set.as_ref().filter(goes_on).is_some_and(|set| set.has_begun) {
-        steps.retain(|step| !matches!(step.action, Some(Action::Cancel(_))));
-    }
-    if conditions.cannot_be_built() {
-        // A new job would build and send everything again, with today's data.
-        let is_unsent_set = conditions.resends.is_none()
-            && conditions.set.as_ref().is_some_and(|set| !set.has_begun && set.has_ended());
-        steps.retain(|step| match step.action {
-            Some(Action::Create { .. }) => is_unsent_set,
-            Some(Action::Edit { .. } | Action::StartNow { .. }) => false,
-            Some(Action::Adopt(_)) => conditions.resends.is_none(),
-            _ => true,
-        });
-    }
-    let is_occupied = job.failure_reason == Some(FailureReason::FinalNameOccupied);
-    if is_occupied && conditions.set.is_some() && conditions.bars_replacement().is_none() {
-        let original = JobRef { tenant: job.tenant, id: job.replaces.unwrap_or(job.id) };
-        let instruction =
-            "Retry once the partner has removed the conflicting file. The rest of the set is then sent too.";
-        steps.retain(|step| !matches!(step.action, Some(Action::Replace { .. })));
-        steps.insert(
-            0,
-            Step::new(Action::Replace { job: original, file_removed: true, is_unknown: false }, instruction)
-                .then(Consequence::SendsKeptFile),
-        );
-    } else if is_occupied && conditions.resends.is_some() {
-        let instruction = "The partner still has a file of that name. Send it again once they have removed it, or under another name.";
-        steps.insert(0, Step::new(Action::Resend(job.into()), instruction));
-    }
-    if job.status == Status::Completed && conditions.kept.as_ref().is_some_and(|kept| !kept.content.removed) {
-        let instruction = "If the partner has lost the file, resend an identical copy. If they have already \
-             processed it, they get it twice.";
-        steps.push(Step::new(Action::Resend(job.into()), instruction));
     }
 }

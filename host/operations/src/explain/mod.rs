@@ -5,14 +5,14 @@
 //!
 //! The parts of an explanation:
 //!
+//! - `situation`: the classification of the delivery, on which the other parts match
 //! - `brief`: the headline and its notes
-//! - `advice`: the one action to recommend
+//! - `advice`, `step`: the steps that a person can take, and the one to recommend
 //! - `receipt`, `sending`: the receipt of a delivered file, and where and when it was sent
 //! - `cause`, `error_text`, `api_words`: why a file was not delivered, from recorded errors or an API's message
 //! - `timeline`, `evidence`: a line for each event, including the partner's acknowledgments and checks of its server
 //! - `history`: the short timeline, with outcomes and decisions
 //! - `status_text`: the job's status, for operators and for partners
-//! - `next`, `step`: the steps that a person can take, each with its condition and consequences
 //! - `story`, `plain_text`: all of this put together, and its layout for a terminal
 //!
 //! The facts behind them:
@@ -55,7 +55,6 @@ pub(crate) mod held;
 mod history;
 pub(crate) mod kept_file;
 mod later_looks;
-mod next;
 pub(crate) mod partly_accepted;
 mod partner_side;
 pub(crate) mod pieces;
@@ -68,6 +67,7 @@ mod requests;
 pub(crate) mod rows;
 mod sending;
 mod settling;
+mod situation;
 mod status_text;
 mod step;
 mod story;
@@ -78,6 +78,7 @@ mod verb_facts;
 use std::time::Duration;
 
 pub use advice::Recommendation;
+pub(crate) use advice::RowPlans;
 pub use advice::listed::{JobAdvice, advise};
 pub(crate) use cause::against;
 pub use cause::{cause, cause_without_values};
@@ -86,7 +87,6 @@ pub(crate) use delivery::older_over_newer;
 pub use delivery::{Delivery, DeliveryState};
 pub(crate) use evidence::needs_cleanup;
 pub(crate) use family::Family;
-pub(crate) use next::in_the_way;
 pub use partner_side::{AnswerKind, Awaited, PartnerAnswer, PartnerSide, SeenKind};
 pub(crate) use reading::zone;
 pub use receipt::DeliveryReceipt;
@@ -112,6 +112,7 @@ use waybill_store::{self as store, AttemptEvent, DestinationState, LaterLooks, P
 pub use self::later_looks::LooksInWords;
 use self::queue_reason::{QueueReason, Returned};
 use self::sending::Sending;
+use self::situation::Stage;
 use self::trigger::Unconfirmed;
 use crate::action::Action;
 use crate::standing;
@@ -198,6 +199,7 @@ pub struct Record {
     tenant_option: Option<String>,
     /// Who disabled the destination and why, if it is disabled.
     disabled_by: Option<String>,
+    is_retired: bool,
     waits: JobWaits,
     /// A sentence that says which rule of the destination makes the job wait.
     ruled: Option<String>,
@@ -282,19 +284,15 @@ impl Record {
             .map_or("its destination", |state| &state.name)
     }
 
-    /// Adds when and where the file was sent to the words for the partner, if they have it or may have it.
-    fn with_sending(&self, to_the_partner: String) -> String {
+    /// When and where the file was sent, if the partner has it or may have it. It is empty, or begins with a blank.
+    fn sending_for_partner(&self) -> String {
         let job = self.deciding_job();
-        let sending = Sending::of(job, self.family.events(job.id))
-            .filter(|_| matches!(job.status, Status::Completed | Status::OutcomeUnknown));
-        match sending.zip(to_the_partner.strip_suffix('"')) {
-            Some((sending, words)) => {
-                let fields = kept_file::reply_fields(&self.conditions).filter(|_| job.id == self.job.id);
-                let fields = fields.map_or_default(|fields| format!(" Your API gave it the {fields}."));
-                format!("{words} {}{fields}\"", sending.sentence_for_partner(&self.zone, self.conditions.now))
-            }
-            None => to_the_partner,
-        }
+        let may_have_it = matches!(job.status, Status::Completed | Status::OutcomeUnknown);
+        let fields = kept_file::reply_fields(&self.conditions).filter(|_| job.id == self.job.id);
+        let fields = fields.map_or_default(|fields| format!(" Your API gave it the {fields}."));
+        let sending = Sending::of(job, self.family.events(job.id)).filter(|_| may_have_it);
+        sending
+            .map_or_default(|sent| format!(" {}{fields}", sent.sentence_for_partner(&self.zone, self.conditions.now)))
     }
 
     /// What is true of the job and its delivery now, and why.
@@ -303,20 +301,15 @@ impl Record {
     }
 
     fn own_status(&self) -> String {
-        if let Some(at) = self.purged_at {
-            return purged::status(at);
-        }
-        if self.held {
-            return held::STATUS.to_owned();
-        }
-        if let Some(status) = self.status_of_run() {
-            return status;
-        }
         let because = status_text::because(self.family.events(self.job.id));
-        let mut status = status_text::status(&self.job, because.as_deref(), &self.queue_reason(), &self.partner);
-        if let Some(set) = file_set::incomplete(&self.conditions) {
-            status = format!("{} Last file: {status}", set.progress());
-        }
+        let of_file = || status_text::status(&self.job, because.as_deref(), &self.queue_reason(), &self.partner);
+        let status = match self.situation().stage {
+            _ if let Some(at) = self.purged_at => return purged::status(at),
+            Stage::InRecovery if self.held => return held::STATUS.to_owned(),
+            Stage::Run(pieces) => return self.status_of_run(pieces),
+            Stage::IncompleteSet(set) => format!("{} Last file: {}", set.progress(), of_file()),
+            Stage::InRecovery | Stage::Purged | Stage::File => of_file(),
+        };
         let standing = self.partner.standing.as_ref().filter(|standing| standing.has_news());
         (standing.map(standing::sentences).into_iter())
             .chain(conditions::remarks(&self.job, &self.conditions))
@@ -370,6 +363,7 @@ impl Record {
         QueueReason {
             destination: self.destination.as_ref(),
             disabled_by: self.disabled_by.as_deref(),
+            is_retired: self.is_retired,
             scheduled: self
                 .job
                 .not_before

@@ -4,31 +4,20 @@
 
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
+use waybill_store::answers::summaries::Standing;
 
 use super::family::Family;
-use super::partner_side::{AnswerKind, PartnerSide};
+use super::partner_side::AnswerKind;
 use super::step::Step;
-use crate::action::{Action, Outcome};
+use crate::action::Action;
 use crate::error::OperationError;
 use crate::message::Message;
 use crate::standing::{AFTER_A_LOSS, has_accepted, has_all_rows_accepted};
 
-const WITHOUT_KEYS: &str = "Correct the refused rows, and send only those in a new job. If the query sends each row \
-     only once, first mark them for resending by key. Then give this job up. `waybill job \
-     answers` shows the partner's reasons.";
-
-/// The steps of a Completed job.
-pub(super) fn steps(job: &Job, partner: &PartnerSide) -> Vec<Step> {
-    vec![remedy(job, partner).unwrap_or_else(|| {
-        Step::elsewhere(
-            "No action is needed. Rows marked for resending go into the next file, if the query still returns them.",
-        )
-    })]
-}
-
 /// The one thing to do. `None` once all refused rows are marked to be sent again.
-pub(super) fn remedy(job: &Job, partner: &PartnerSide) -> Option<Step> {
-    match &partner.standing {
+pub(super) fn remedy(job: &Job, standing: Option<&Standing>) -> Option<Step> {
+    let reasons = Some("`waybill job answers` lists the refused rows with the partner's reasons.");
+    match standing {
         Some(standing) if standing.has_doubtful_labels => Some(Step::elsewhere(
             "Find the rows that the partner means in the file that was sent, correct them, and resend them by their \
              keys. Give this job up only if it then still needs attention.",
@@ -37,10 +26,10 @@ pub(super) fn remedy(job: &Job, partner: &PartnerSide) -> Option<Step> {
             Action::ReleaseRefusedRows { job: job.into(), destination: job.destination },
             &format!(
                 "Correct the {} rows in your database, then retry them. Only those rows are sent again, in the next \
-                 file, if the query still returns them. `waybill job answers` lists them with the partner's reasons.",
+                 file, if the query still returns them.",
                 standing.refused_or_returned()
             ),
-        )),
+        ).with_hint(reasons)),
         Some(standing) if standing.is_disputed => Some(Step::elsewhere(
             "The partner's answers contradict each other. Ask what they processed, and resend nothing until you \
              know. Then send only what they are missing, and give this job up.",
@@ -55,12 +44,10 @@ pub(super) fn remedy(job: &Job, partner: &PartnerSide) -> Option<Step> {
              are not compared.",
         )),
         Some(standing) if standing.shows_no_acceptance && standing.refused_groups > 0 && standing.needs_person => {
-            Some(Step::elsewhere(&format!(
-                "Ask the partner whether they processed any of the file. If they processed nothing, correct the \
-                 data and resend all rows: `waybill row resend --job {} --anyway --reason WHY`. Otherwise send only \
-                 what they are missing, and give this job up.",
-                job.id
-            )))
+            let advice = "Ask the partner whether they processed any of the file. If they processed nothing, correct the \
+                 data and resend all rows. Otherwise send only what they are missing, and give this job up.";
+            let hint = format!("`waybill row resend --job {} --anyway --reason WHY` resends all rows.", job.id);
+            Some(Step::elsewhere(advice).with_hint(Some(hint)))
         }
         Some(standing) if standing.released_rows + standing.written_off_rows > 0 && !standing.needs_person => None,
         Some(standing) if standing.refused_groups == 0 && standing.released_rows >= standing.refused_rows.max(1) => {
@@ -69,25 +56,11 @@ pub(super) fn remedy(job: &Job, partner: &PartnerSide) -> Option<Step> {
                  by key only the rows that are still missing. Then give this job up.",
             ))
         }
-        Some(_) | None => Some(Step::elsewhere(WITHOUT_KEYS)),
+        Some(_) | None => Some(Step::elsewhere(
+            "Correct the refused rows, and send only those in a new job. If the query sends each row only once, first \
+             mark them for resending by key. Then give this job up.",
+        ).with_hint(reasons)),
     }
-}
-
-/// Removes the steps that would bring the accepted rows to the partner again.
-pub(super) fn remove_repetitions(steps: &mut Vec<Step>) {
-    steps.retain(|step| {
-        !matches!(
-            step.action,
-            Some(
-                Action::Replace { .. }
-                    | Action::Resend(_)
-                    | Action::ResendRows(_)
-                    | Action::Create { .. }
-                    | Action::Correct { to: Outcome::NotDelivered, .. }
-                    | Action::Reconcile { outcome: Outcome::NotDelivered, .. }
-            )
-        )
-    });
 }
 
 /// The job of the key whose file the partner has accepted in part.
@@ -104,12 +77,11 @@ pub(crate) fn refusal(job: &Job, family: &Family) -> OperationError {
         "The partner has this file, and {accepted} a part of it{counts}. Sending it again would repeat those rows, so \
          nothing was changed. "
     ));
-    let partner = PartnerSide { standing, ..PartnerSide::default() };
-    let message = match remedy(job, &partner).filter(|_| job.status == Status::Completed) {
+    let message = match remedy(job, standing.as_ref()).filter(|_| job.status == Status::Completed) {
         Some(Step { action: Some(action), .. }) => {
             message.text("Correct the data of the refused rows, then retry them: ").action(action)
         }
-        Some(step) => message.text(step.instruction),
+        Some(step) => message.text(step.instruction).text(step.hint.map_or_default(|hint| format!(" {hint}"))),
         None => message.text("See the status of the other rows: ").action(Action::Explain(job.into())),
     };
     OperationError::conflict("PartlyAccepted", message)

@@ -1,7 +1,7 @@
 //! The partner's side of a delivery, as far as it is recorded: their acknowledgment, the file that was observed under the
 //! final name, and an acknowledgment that is still expected.
 //!
-//! `status_text` and `next` turn this into sentences. Nothing here reads the database. Acknowledgments are weighed as they
+//! `status_text` and `advice` turn this into sentences. Nothing here reads the database. Acknowledgments are weighed as they
 //! are for verdicts: the host must have read them itself, and one against the delivery outweighs one for it.
 
 use std::time::Duration;
@@ -289,6 +289,16 @@ impl SeenFile {
             SeenKind::Ours | SeenKind::OfOurSize | SeenKind::Unmeasured => true,
             SeenKind::Another | SeenKind::Nothing => false,
         }
+    }
+
+    /// Says what a replacement would do while the final name has this file, which may be the original's.
+    pub fn in_the_way(self) -> String {
+        let can = if matches!(self.kind, SeenKind::OfOurSize | SeenKind::Unmeasured) { "may" } else { "can" };
+        format!(
+            "{} Have the partner delete it first, with its trigger and checksum files, or this delivery {can} never be \
+             sent again.",
+            self.sentence()
+        )
     }
 
     /// A sentence that suits both operators and partners.

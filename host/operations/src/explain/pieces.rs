@@ -3,7 +3,6 @@
 //! A run has no file, so its explanation is about its pieces. A piece is an ordinary job, except that its rows stay
 //! reserved for it when it fails.
 
-use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::pieces::{Pieces, RunStep, piece_key};
 use waybill_rules::policy::Conditions;
@@ -11,9 +10,7 @@ use waybill_rules::verbs::Obstacle;
 use waybill_store::owed::problems::FileState;
 use waybill_store::rows::of_job::FateOfRows;
 
-use super::step::{Condition, OfferedStep, Step};
-use super::{Record, Story, cause, rows};
-use crate::action::{Action, JobRef};
+use super::{Record, cause, rows};
 use crate::error::OperationError;
 use crate::message::Message;
 use crate::titles;
@@ -54,14 +51,13 @@ impl Record {
             && self.rows.as_ref().is_some_and(|rows| rows.fate == FateOfRows::Pending)
     }
 
-    pub(super) fn status_of_run(&self) -> Option<String> {
-        let pieces = self.conditions.pieces.as_ref()?;
+    pub(super) fn status_of_run(&self, pieces: &Pieces) -> String {
         // The wait was read later, and it decides whether a person is called.
         let progress = self
             .wait()
             .filter(|wait| wait.code == "pieces")
             .map_or_else(|| pieces.progress(), |wait| wait.sentence.clone());
-        Some(self.notes_of_run(pieces).iter().fold(progress, |text, note| text + " " + note))
+        self.notes_of_run(pieces).iter().fold(progress, |text, note| text + " " + note)
     }
 
     fn notes_of_run(&self, pieces: &Pieces) -> Vec<String> {
@@ -88,59 +84,16 @@ impl Record {
     }
 }
 
-/// Replaces the explanation of a single file with that of a run, if the job is one.
-pub(super) fn tell_run(record: &Record, mut story: Story) -> Story {
-    let Some(pieces) = &record.conditions.pieces else { return story };
+pub(super) fn headline_and_notes(record: &Record, pieces: &Pieces) -> (String, Vec<String>) {
     let key = quoted(&record.job.delivery_key, NAME);
     let name = titles::name(&key, record.job.created_at, &record.zone, record.conditions.now);
-    story.headline =
-        format!("The delivery “{name}” goes to {} in pieces: {}.", record.destination_name(), pieces.in_short());
-    story.status = record.status();
-    story.notes = Vec::from_iter((pieces.delivered < pieces.total).then(|| pieces.progress()));
-    story.notes.extend(record.notes_of_run(pieces));
-    story.notes.extend(record.conditions.deadline_missed.then(|| "It missed its deadline.".to_owned()));
-    story.notes.extend(record.rows.iter().flat_map(|rows| rows::owed_by_delivery(&rows.owed)));
+    let mut notes = Vec::from_iter((pieces.delivered < pieces.total).then(|| pieces.progress()));
+    notes.extend(record.notes_of_run(pieces));
+    notes.extend(record.conditions.deadline_missed.then(|| "It missed its deadline.".to_owned()));
+    notes.extend(record.rows.iter().flat_map(|rows| rows::owed_by_delivery(&rows.owed)));
     let (first, last) = (piece_key(&key, 1), piece_key(&key, pieces.last_number));
     let keys = (!titles::is_generated(&key)).then(|| format!(" The run's delivery keys range from {first} to {last}."));
     let rows = counted(pieces.delivered_rows, "row");
-    story.notes.push(format!("The delivered pieces contain {rows}.{}", keys.unwrap_or_default()));
-    if !record.held {
-        story.to_the_partner = format!("\"{}\"", pieces.progress());
-    }
-    story
-}
-
-/// Removes from the steps of a run or a piece whatever applies only to other jobs, and adds those of a run.
-pub(super) fn adjust_steps(record: &Record, steps: &mut Vec<OfferedStep>) {
-    if record.keeps_rows_of_piece() {
-        // A new job would leave out the rows that this piece keeps.
-        steps.retain(|step| {
-            !step.means.contains(cause::GIVE_ANOTHER_NAME) && !matches!(step.action, Some(Action::Create { .. }))
-        });
-    }
-    let (job, Some(pieces)) = (&record.job, &record.conditions.pieces) else { return };
-    if record.held {
-        steps.retain(|step| matches!(step.action, Some(Action::AcceptLoss)));
-        return;
-    }
-    if job.status != Status::Failed {
-        steps.retain(|step| {
-            matches!(step.action, Some(Action::EnableDestination { .. } | Action::ResumeDestination { .. }))
-        });
-    }
-    if pieces.has_begun {
-        let look = Step::new(Action::Look(job.into()), "Check their server for all pieces now.");
-        steps.push(look.when(Condition::PartnerMissesFile).into());
-    }
-    if !job.status.is_terminal() {
-        let cancel = "Cancel the pieces that have not been sent. Their rows go into the next run.";
-        steps.push(Step::new(Action::Cancel(job.into()), cancel).into());
-    }
-    steps.splice(0..0, step_to_first_problem(job, pieces).map(Into::into));
-}
-
-pub(super) fn step_to_first_problem(run: &Job, pieces: &Pieces) -> Option<Step> {
-    let piece = pieces.problems.first()?;
-    let advice = format!("Open {} to see what to do.", titles::piece(&piece.delivery_key));
-    Some(Step::new(Action::Explain(JobRef { tenant: run.tenant, id: piece.job }), &advice))
+    notes.push(format!("The delivered pieces contain {rows}.{}", keys.unwrap_or_default()));
+    (format!("The delivery “{name}” goes to {} in pieces: {}.", record.destination_name(), pieces.in_short()), notes)
 }

@@ -52,12 +52,12 @@ impl Story {
         lines.extend(self.recommended.iter().map(|recommended| format!("\nRecommended: {}", recommended.advice)));
         lines.push("\nWhat you can do next:".to_owned());
         for step in &self.next {
-            lines.push(format!("  - {}", step.means));
+            lines.push(format!("  - {}{}", step.means, step.hint.as_ref().map_or_default(|hint| format!(" {hint}"))));
             lines.extend(step.command.iter().map(|command| format!("      {command}")));
         }
-        lines.extend(
-            self.dismissal.iter().map(|command| format!("  - If it is no longer needed, give it up.\n      {command}")),
-        );
+        let is_listed = self.next.iter().any(|step| step.action == self.way_out);
+        let dismissal = self.dismissal.iter().filter(|_| !is_listed);
+        lines.extend(dismissal.map(|command| format!("  - If it is no longer needed, give it up.\n      {command}")));
         lines.push("\nTimeline:".to_owned());
         let mut timeline: Vec<_> = self.timeline.iter().collect();
         timeline.extend(self.history.iter().filter(|line| line.kind == "Decided"));

@@ -4,8 +4,6 @@ use waybill_rules::job::model::Job;
 use waybill_store::Timestamp;
 
 use super::delivery::{Delivery, DeliveryState};
-use super::step::Step;
-use crate::action::{Action, JobRef};
 use crate::words::state;
 
 pub(crate) fn status(at: Timestamp) -> String {
@@ -29,15 +27,5 @@ pub(super) fn to_the_partner(job: &Job, delivery: &Delivery) -> String {
             format!("We recorded the delivery {key} as {}.", state(job.status, job.failure_reason))
         }
     };
-    format!("\"{says} We no longer keep its details.\"")
-}
-
-pub(super) fn steps(job: &Job, delivery: &Delivery) -> Vec<Step> {
-    let other = (delivery.job != job.id).then(|| {
-        Step::new(
-            Action::Explain(JobRef { tenant: job.tenant, id: delivery.job }),
-            "See the other job for this delivery.",
-        )
-    });
-    other.into_iter().chain([Step::elsewhere("Look in the purge's export, if one was made.")]).collect()
+    format!("{says} We no longer keep its details.")
 }

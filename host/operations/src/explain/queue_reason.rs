@@ -25,6 +25,7 @@ pub(super) struct QueueReason<'a> {
     pub destination: Option<&'a DestinationState>,
     /// Who disabled the destination and why, if it is disabled.
     pub disabled_by: Option<&'a str>,
+    pub is_retired: bool,
     /// The job's `not_before`, while it lies in the future.
     pub scheduled: Option<OffsetDateTime>,
     /// A sentence that says which rule of the destination makes the job wait.
@@ -115,8 +116,10 @@ impl QueueReason<'_> {
         });
         let blocked = self.destination.and_then(|state| match (state.enabled, &state.attention, &state.pause) {
             (false, ..) => Some(match self.disabled_by {
-                Some(by) => format!("{} was disabled {}", state.name, stopped(&literal(&shortened(by, 25)))),
-                None => format!("{} is disabled.", state.name),
+                Some(by) => {
+                    format!("{} was {} {}", state.name, self.halted_as(), stopped(&literal(&shortened(by, 25))))
+                }
+                None => format!("{} is {}.", state.name, self.halted_as()),
             }),
             (true, Some(attention), _) => {
                 Some(format!("{} needs attention: {}", state.name, stopped(&shortened(&attention.why, 45))))
@@ -146,8 +149,8 @@ impl QueueReason<'_> {
         let name = &state.name;
         if !state.enabled {
             return Some(match self.disabled_by {
-                Some(by) => format!("Its destination {name} was disabled {}", stopped(&quoted(by, WORDS))),
-                None => format!("Its destination {name} is disabled."),
+                Some(by) => format!("Its destination {name} was {} {}", self.halted_as(), stopped(&quoted(by, WORDS))),
+                None => format!("Its destination {name} is {}.", self.halted_as()),
             });
         }
         if let Some(attention) = &state.attention {
@@ -163,6 +166,10 @@ impl QueueReason<'_> {
             format!(" This job's last attempt returned it to the queue at {}: {}", at(own.at), stopped(&own.why))
         });
         Some(format!("Its destination {name} is unreachable: {}.{own}", why_unreachable(pause)))
+    }
+
+    const fn halted_as(&self) -> &'static str {
+        if self.is_retired { "retired" } else { "disabled" }
     }
 
     /// Says which host can claim the job.

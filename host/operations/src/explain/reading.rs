@@ -18,7 +18,7 @@ use waybill_store::{self as store, DestinationState, Pool, StoreError};
 use super::alert::Alert;
 use super::changed_query::ChangedQuery;
 use super::{Family, Record, conditions, copies, file_set, held, queue_reason, read_partner_side, rows};
-use crate::destinations::disabled_by;
+use crate::destinations::{disabled_by, is_retired};
 use crate::tenants;
 use crate::waiting::waits_of;
 
@@ -111,6 +111,8 @@ impl Record {
             Some(state) if !state.enabled => disabled_by(pool, state.id).await?,
             Some(_) | None => None,
         };
+        let is_disabled = destination.as_ref().is_some_and(|state| !state.enabled);
+        let is_retired = is_disabled && is_retired(pool, job.destination).await?;
         let held = held::is_held(pool, &job).await?;
         let changed_query = ChangedQuery::read(pool, &job).await?;
         let waits = waits_of(pool, &job).await?;
@@ -134,6 +136,7 @@ impl Record {
             zone: common.zones.of(TenantId(job.tenant), job.destination),
             tenant_option: common.tenant_options.get(&job.tenant).cloned().flatten(),
             disabled_by,
+            is_retired,
             waits,
             changed_query,
             risk_of_replacing: family.risk_of_replacing(pool, &job, Some(&conditions)).await?,

@@ -5,8 +5,7 @@ use waybill_store::decisions::{self, Decision, DecisionKind};
 use waybill_store::{ComingLook, Pool, StoreError};
 
 use super::partner_side::SeenKind;
-use super::{Record, Story, next};
-use crate::action::Action;
+use super::{Record, Story};
 use crate::words::{at, quoted};
 
 impl Story {
@@ -21,23 +20,7 @@ impl Story {
         // Only a check that was requested after the last decision is still relevant.
         let check = all.last().filter(|one| one.kind == DecisionKind::Checked && one.job == record.job.id);
         self.check_result = check.and_then(|check| result_of(record, check));
-        let is_gone = record.partner.seen_file.is_some_and(|seen| seen.kind == SeenKind::Nothing);
-        let can_resend =
-            self.next.iter().any(|step| matches!(step.action, Some(Action::Resend(_) | Action::ResendRows(_))));
-        let needs_nobody = record.job.status == Status::Completed && self.recommended.is_none();
-        if self.check_result.is_some() && is_gone && needs_nobody && !can_resend && record.rows_are_all_sent_anew() {
-            self.next.push(next::build_lost_file(&record.job).into());
-        }
         Ok(())
-    }
-}
-
-impl Record {
-    /// True if a new job with the same parameters would repeat this one's rows, and no others of a set or a run.
-    fn rows_are_all_sent_anew(&self) -> bool {
-        let conditions = &self.conditions;
-        let is_alone = conditions.set.is_none() && conditions.piece_of.is_none() && conditions.resends.is_none();
-        is_alone && conditions.upload.is_none() && !self.withholds_rows() && !self.partner.is_partly_accepted()
     }
 }
 

@@ -211,7 +211,7 @@ enum Own {
     Occupied,
 }
 
-/// What the partner can be told today, in quotation marks. The partner knows the delivery, not our jobs, so the other
+/// What the partner can be told today. The partner knows the delivery, not our jobs, so the other
 /// jobs of the key count too; and the partner knows best what it answered.
 pub(super) fn to_the_partner(job: &Job, key: Key, partner: &PartnerSide) -> String {
     let it = job
@@ -219,9 +219,7 @@ pub(super) fn to_the_partner(job: &Job, key: Key, partner: &PartnerSide) -> Stri
         .as_ref()
         .map_or_else(|| format!("The delivery {}", job.delivery_key), |file| bounded(&file.name, WORDS));
     if let Some(Alert::FileChanged(_)) = partner.alert {
-        return format!(
-            "\"{it} was sent, but it is no longer on your server as we sent it. Did you receive all of it?\""
-        );
+        return format!("{it} was sent, but it is no longer on your server as we sent it. Did you receive all of it?");
     }
     let own = match own(job) {
         _ if key.overtaken => Own::NotDelivered,
@@ -229,7 +227,7 @@ pub(super) fn to_the_partner(job: &Job, key: Key, partner: &PartnerSide) -> Stri
         own => own,
     };
     if let Some(says) = partner.answer.as_ref().and_then(|answer| answered(&own, key, answer, partner.seen_file)) {
-        return format!("\"{it} {says}{}{}\"", counts(partner), trigger(partner, key));
+        return format!("{it} {says}{}{}", counts(partner), trigger(partner, key));
     }
     let trigger = trigger(partner, key);
     let says = match (own, key.beside) {
@@ -270,7 +268,7 @@ pub(super) fn to_the_partner(job: &Job, key: Key, partner: &PartnerSide) -> Stri
         Some(awaited) => format!(" We expect your answer by {}.", at(awaited.until)),
         None => String::new(),
     };
-    format!("\"{it} {says}{trigger}{awaited}\"")
+    format!("{it} {says}{trigger}{awaited}")
 }
 
 /// The combined counts from the partner's answers, if they say more than the result for the whole file.

@@ -15,6 +15,8 @@ pub struct Step {
     pub consequences: Vec<Consequence>,
     /// None if it is done outside Waybill.
     pub action: Option<Action>,
+    /// A sentence about further commands, which only a terminal shows.
+    pub hint: Option<String>,
 }
 
 impl Step {
@@ -23,7 +25,13 @@ impl Step {
     }
 
     pub(super) fn elsewhere(instruction: &str) -> Self {
-        Self { condition: None, instruction: instruction.to_owned(), consequences: Vec::new(), action: None }
+        Self {
+            condition: None,
+            instruction: instruction.to_owned(),
+            consequences: Vec::new(),
+            action: None,
+            hint: None,
+        }
     }
 
     pub(super) fn when(self, condition: Condition) -> Self {
@@ -35,6 +43,10 @@ impl Step {
         self
     }
 
+    pub(super) fn with_hint(self, hint: Option<impl Into<String>>) -> Self {
+        Self { hint: hint.map(Into::into), ..self }
+    }
+
     /// Condition, instruction and consequences as one text.
     pub fn sentence(&self) -> String {
         let start = match self.condition.zip(self.instruction.split_at_checked(1)) {
@@ -42,11 +54,6 @@ impl Step {
             None => self.instruction.clone(),
         };
         self.consequences.iter().fold(start, |text, consequence| text + " " + consequence.sentence())
-    }
-
-    /// Its action as it is typed in a terminal.
-    pub fn command(&self) -> Option<String> {
-        self.action.as_ref().map(command_line::command)
     }
 }
 
@@ -62,9 +69,15 @@ pub struct OfferedStep {
     /// The action in a terminal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
+    /// A sentence about further commands.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hint: Option<String>,
     /// The action's method and path.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request: Option<String>,
+    /// The action as a request, if it is one of the verbs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verb: Option<crate::http::VerbRequest>,
     /// What the person has to add.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub asks_for: Option<Vec<crate::action::Input>>,
@@ -74,9 +87,11 @@ impl From<Step> for OfferedStep {
     fn from(step: Step) -> Self {
         Self {
             means: step.sentence(),
-            command: step.command(),
+            command: step.action.as_ref().map(command_line::command),
             request: step.action.as_ref().map(crate::http::request),
             asks_for: step.action.as_ref().map(Action::asks_for),
+            verb: step.action.as_ref().and_then(crate::http::verb_request),
+            hint: step.hint,
             condition: step.condition,
             consequences: step.consequences,
             action: step.action,
@@ -101,6 +116,7 @@ pub enum Condition {
     PreviousStepDone,
     StillNeeded,
     AnotherScopeWanted,
+    NotProcessed,
 }
 
 impl Condition {
@@ -120,6 +136,7 @@ impl Condition {
             Self::PreviousStepDone => "After that,",
             Self::StillNeeded => "If the export is still needed,",
             Self::AnotherScopeWanted => "To use a different scope,",
+            Self::NotProcessed => "Only if the partner confirms that they have not processed it:",
         }
     }
 }
@@ -144,15 +161,14 @@ pub enum Consequence {
     SameScope,
     SendsKeptFile,
     BuiltAnew,
+    OnlyWhileCurrent,
 }
 
 impl Consequence {
     pub const fn sentence(self) -> &'static str {
         match self {
-            Self::EndsCompleted => "The job ends as Completed. This is final; a mistake can be corrected only once.",
-            Self::EndsNotDelivered => {
-                "The job ends as Failed/NotDelivered. This is final; a mistake can be corrected only once."
-            }
+            Self::EndsCompleted => "The job ends as delivered. This is final; a mistake can be corrected only once.",
+            Self::EndsNotDelivered => "The job ends as failed. This is final; a mistake can be corrected only once.",
             Self::CorrectedOnce => "You can do this only once. No file is sent or removed.",
             Self::EndsStopped => "The job stops as soon as Waybill processes the request.",
             Self::StopsIfInTime => {
@@ -171,6 +187,7 @@ impl Consequence {
             }
             Self::SendsKeptFile => "The stored copy of the file is sent unchanged.",
             Self::BuiltAnew => "The file is rebuilt from current data, so it may differ from the original.",
+            Self::OnlyWhileCurrent => "This is possible only until a newer version of one of its rows is sent.",
             Self::FirstSending => "The original was never sent.",
             Self::SameScope => "The retry uses the same parameters, so if they caused the failure, it fails too.",
         }

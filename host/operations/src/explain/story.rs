@@ -1,13 +1,14 @@
 //! Assembles a job's explanation (`Story`) from everything that is recorded about it (`Record`).
 
+use waybill_rules::job::status::Status;
 use waybill_store::Pool;
 
-use super::step::{OfferedStep, Step};
+use super::situation::Stage;
 use super::{
-    DeliveryReceipt, LooksInWords, Record, Story, advice, brief, conditions, family, file_set, held, next,
-    partly_accepted, pieces, purged, rows, status_text,
+    DeliveryReceipt, LooksInWords, Record, Story, advice, brief, conditions, family, file_set, held, pieces, purged,
+    rows, status_text,
 };
-use crate::action::{Action, JobRef};
+use crate::action::JobRef;
 use crate::error::OperationError;
 use crate::jobs;
 use crate::words::state;
@@ -25,42 +26,32 @@ impl Story {
 
     /// It has no steps, timelines or figures either.
     pub(crate) fn without_advice(record: &Record) -> Self {
-        let mut story = file_set::story(record);
-        story.status = rows::notes(record, true).iter().fold(story.status, |text, note| text + " " + note);
-        story.notes.extend(rows::notes(record, false));
-        story.separate_warning(record);
-        pieces::tell_run(record, story)
-    }
-
-    /// The reason for the wait begins with the approver's warning, which the console shows above the button instead.
-    fn separate_warning(&mut self, record: &Record) {
-        let Record { job, conditions, .. } = record;
-        let is_shown = conditions::awaits_approval(job, conditions) && conditions.resends.is_none();
-        let Some(why) = conditions.file_to_approve().and_then(|kept| kept.waits_because.as_ref()) else { return };
-        if let Some(note) = self.notes.iter_mut().find(|note| is_shown && note.contains(why)) {
-            *note = note.replacen(&format!("{why} "), "", 1);
-            self.warning = Some(why.clone());
+        let (job, stage) = (&record.job, record.situation().stage);
+        let receipt = DeliveryReceipt::of(record).filter(|_| !matches!(stage, Stage::IncompleteSet(_)));
+        let (headline, mut notes) = headline_and_notes(record, stage);
+        let (mut status, mut to_the_partner) = (record.status(), to_the_partner(record, stage));
+        if let Some(member) = file_set::awaited_member(record) {
+            let (headline, more) = brief::headline_and_notes(member, DeliveryReceipt::of(member).as_ref());
+            notes = std::iter::once(headline).chain(more).collect();
+            notes.retain(|note| Some(note) != file_set::remark(&member.conditions).as_ref());
+            // The full explanation shows the status in place of the notes, and the member's steps refer to its cause.
+            let is_disputed = file_set::disputed_member(record).is_some();
+            if member.job.status == Status::Failed || is_disputed {
+                status = format!("{status} {}", notes.join(" "));
+            }
+            if is_disputed && member.partner.alert.is_some() {
+                to_the_partner = self::to_the_partner(member, member.situation().stage);
+            }
         }
-    }
-
-    pub(super) fn of_own_file(record: &Record) -> Self {
-        let (job, delivery) = (&record.job, record.delivery());
-        let key = record.family.key(job);
-        let is_delivered = matches!(key.beside, family::Beside::Delivered | family::Beside::Found);
-        let to_the_partner = if record.purged_at.is_some() {
-            purged::to_the_partner(job, &delivery)
-        } else if record.held || record.key_in_doubt() || (record.may_have_been_replaced && !is_delivered) {
-            held::to_the_partner(job)
-        } else {
-            record.with_sending(status_text::to_the_partner(job, key, &record.partner))
-        };
-        let receipt = DeliveryReceipt::of(record);
-        let (headline, notes) = brief::headline_and_notes(record, receipt.as_ref());
+        if !matches!(stage, Stage::Run(_)) {
+            status = rows::notes(record, true).iter().fold(status, |text, note| text + " " + note);
+            notes.extend(rows::notes(record, false));
+        }
         Self {
             job: job.id.to_string(),
             headline,
+            warning: separate_warning(record, &mut notes),
             notes,
-            warning: None,
             last_decision: None,
             check_result: None,
             time_zone: record.zone.name().to_owned(),
@@ -75,45 +66,50 @@ impl Story {
             refusals: Vec::new(),
             answer: record.partner.answer.clone(),
             standing: record.partner.standing.clone(),
-            status: record.status(),
-            delivery,
-            later_looks: record.partner.later_looks.filter(|_| record.purged_at.is_none()).map(LooksInWords::of),
+            status,
+            delivery: record.delivery(),
+            later_looks: record.partner.later_looks.filter(|_| !record.is_purged()).map(LooksInWords::of),
             to_the_partner,
             next: Vec::new(),
         }
     }
 }
 
-impl Record {
-    /// Every step that the state of the job allows, with those for the other files of its set or run.
-    pub(super) fn offered_steps(&self) -> Vec<OfferedStep> {
-        let of_member = file_set::awaited_member(self).into_iter().flat_map(Self::steps);
-        let of_member = of_member.filter(|step| !matches!(step.action, Some(Action::Cancel(_))));
-        let mut steps = of_member.chain(self.steps()).map(Into::into).collect();
-        pieces::adjust_steps(self, &mut steps);
-        steps
+fn headline_and_notes(record: &Record, stage: Stage<'_>) -> (String, Vec<String>) {
+    let of_file = || brief::headline_and_notes(record, DeliveryReceipt::of(record).as_ref());
+    match stage {
+        Stage::Run(all) => pieces::headline_and_notes(record, all),
+        Stage::IncompleteSet(set) => {
+            let (own, mut notes) = of_file();
+            notes.splice(0..0, (record.job.status != Status::Queued).then_some(own));
+            (format!("{} to {}.", set.progress().trim_end_matches('.'), record.destination_name()), notes)
+        }
+        Stage::InRecovery | Stage::Purged | Stage::File => of_file(),
     }
+}
 
-    /// Every step that the state of the job's own file allows, the likeliest first.
-    pub(super) fn steps(&self) -> Vec<Step> {
-        let (job, delivery) = (&self.job, self.delivery());
-        let mut steps = if self.purged_at.is_some() {
-            purged::steps(job, &delivery)
-        } else if self.held {
-            held::steps(job)
-        } else if self.key_in_doubt() {
-            held::steps_of_failed(self.family.original(job))
-        } else {
-            let own = next::steps(job, &self.family, &self.partner, &self.queue_reason());
-            conditions::steps(job, &self.conditions, delivery.steps(job, &self.family, own))
-        };
-        if let Some(changed) = self.changed_query.as_ref().filter(|_| !self.held) {
-            changed.offer_approval(job, &mut steps);
-        }
-        rows::adjust_steps(self, &mut steps);
-        if partly_accepted::job_in(&self.family).is_some() || self.partner.is_partly_accepted() {
-            partly_accepted::remove_repetitions(&mut steps);
-        }
-        steps
-    }
+/// What the partner can be told today, in quotation marks.
+fn to_the_partner(record: &Record, stage: Stage<'_>) -> String {
+    let (job, key) = (&record.job, record.family.key(&record.job));
+    let is_delivered = matches!(key.beside, family::Beside::Delivered | family::Beside::Found);
+    let words = match stage {
+        Stage::InRecovery => held::to_the_partner(job),
+        Stage::Run(pieces) => pieces.progress(),
+        Stage::Purged => purged::to_the_partner(job, &record.delivery()),
+        Stage::IncompleteSet(set) => file_set::to_the_partner(set),
+        Stage::File if record.may_have_been_replaced && !is_delivered => held::to_the_partner(job),
+        Stage::File => status_text::to_the_partner(job, key, &record.partner) + &record.sending_for_partner(),
+    };
+    let is_copy = record.conditions.resends.is_some() && matches!(stage, Stage::IncompleteSet(_) | Stage::File);
+    let copy = if is_copy { "You got this delivery before. This is about the second copy: " } else { "" };
+    format!("\"{copy}{words}\"")
+}
+
+/// The reason for the wait begins with the approver's warning, which the console shows above the button instead.
+fn separate_warning(Record { job, conditions, .. }: &Record, notes: &mut [String]) -> Option<String> {
+    let is_shown = conditions::awaits_approval(job, conditions) && conditions.resends.is_none();
+    let why = conditions.file_to_approve()?.waits_because.as_ref().filter(|_| is_shown)?;
+    let note = notes.iter_mut().find(|note| note.contains(why))?;
+    *note = note.replacen(&format!("{why} "), "", 1);
+    Some(why.clone())
 }

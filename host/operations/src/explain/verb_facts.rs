@@ -5,9 +5,9 @@ use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::file_set::FileSet;
 use waybill_rules::ids::{DestinationId, TenantId};
-use waybill_rules::job::status::Status;
+use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_rules::policy::Conditions;
-use waybill_rules::verbs::{Delivery, Ending, File, FoundFile, Refusal, Replacing, Rows, Stakes, Sum};
+use waybill_rules::verbs::{Delivery, Ending, File, FoundFile, Refusal, Replacing, Rows, Settling, Stakes, Sum};
 use waybill_store::owed::problems::FileState;
 use waybill_store::rows::of_job::FateOfRows;
 use waybill_store::{self as store, Pool, RegisteredTerms, StoreError};
@@ -17,7 +17,7 @@ use super::{AnswerKind, DeliveryState, Record, SeenKind, file_set, held, kept_fi
 /// How much of a delivery is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reach {
-    /// Enough to tell whether a retry would do anything: a few pieces, and no rows of undelivered files.
+    /// Enough to tell which verbs would succeed: a few pieces, and unsent rows only if there is a reason to give them up.
     Advice,
     /// The files of a set, but no pieces.
     OwnFiles,
@@ -76,7 +76,7 @@ impl Record {
                 && self.recorded_state().has_ended_undelivered()
                 && self.state_with_rows() == Some(FileState::RowsRefused),
             delivered_files: set.filter(|_| self.stops_its_set()).map_or_default(FileSet::delivered_part),
-            is_retired: !is_enabled && crate::destinations::is_retired(pool, job.destination).await?,
+            is_retired: self.is_retired,
             has_next_run: is_enabled
                 && terms.is_some_and(|terms| terms.rules.pointer("/schedules/0").is_some())
                 && !self.depends_on_period(),
@@ -113,9 +113,10 @@ impl Record {
         selected: Option<&[Uuid]>,
     ) -> Result<File, StoreError> {
         let (job, state, refusal) = (&self.job, self.recorded_state(), self.refusal());
-        let with_unsent = (reach != Reach::Advice || self.was_not_approved()) && self.conditions.resends.is_none();
+        let may_end = reach != Reach::Advice || self.may_be_given_up();
+        let with_unsent = (may_end || self.was_not_approved()) && self.conditions.resends.is_none();
         let mut rows = Stakes::default();
-        if let Some(known) = &self.rows {
+        if let Some(known) = self.rows.as_ref().filter(|_| with_unsent || refusal.is_some()) {
             let is_refused_whole = refusal.map(|kind| kind == Refusal::WholeFile);
             rows = store::verbs::stakes(pool, job.id, is_refused_whole, with_unsent, selected).await?;
             // Nobody knows which rows a builder has dropped, so no selection has them.
@@ -139,7 +140,8 @@ impl Record {
             has_ledger: self.withholds_rows(),
             contents: self.contents(),
             rows,
-            ending: self.ending(reach != Reach::Advice && held::history_unknown(pool, job).await?),
+            settling: self.settling(),
+            ending: self.ending(may_end && held::history_unknown(pool, job).await?),
         })
     }
 
@@ -156,8 +158,6 @@ impl Record {
             is_in_recovery_mode,
             is_before_loss: rows.is_some_and(|rows| rows.is_before_loss),
             is_purged: self.is_purged(),
-            // A restore may have erased the attempt that delivered a job in recovery mode.
-            has_attempt: self.job.attempt.is_some() || self.held,
             awaits_recovery: self.awaits_recovery(),
             is_partly_accepted: partly_accepted::job_in(&self.family).is_some_and(|one| one.id == self.job.id),
             is_refused_manifest: self.is_refused_manifest(),
@@ -166,6 +166,53 @@ impl Record {
             has_withdrawn_rows: rows.is_some_and(|rows| rows.owed.withdrawn > 0),
             has_rows_that_may_return: self.rows_that_may_return() > 0,
         }
+    }
+
+    fn settling(&self) -> Settling {
+        let (job, family) = (&self.job, &self.family);
+        let retry = job.replaces.and_then(|original| family.holder(original));
+        Settling {
+            status: Some(job.status),
+            attempt: job.attempt,
+            may_lack_attempts: self.held || self.may_have_been_replaced,
+            was_authorized: job.delivery_authorized_at.is_some(),
+            may_have_published: family.may_have_arrived(job),
+            is_corrected: self.event_of_attempt(EventKind::Corrected).is_some(),
+            has_other_retry: retry.is_some_and(|retry| retry.id != job.id && retry.status != Status::Failed),
+        }
+    }
+
+    pub(crate) fn event_of_attempt(&self, kind: EventKind) -> Option<&store::AttemptEvent> {
+        self.family
+            .events(self.job.id)
+            .iter()
+            .find(|event| event.kind == kind && Some(event.attempt) == self.job.attempt)
+    }
+
+    /// True of a queued job that is not sent unless a person approves its file or ends its partner's retirement.
+    pub(super) fn waits_for_decision(&self) -> bool {
+        self.job.status == Status::Queued && (self.conditions.file_to_approve().is_some() || self.is_retired)
+    }
+
+    /// True if a person may have a reason to give the delivery up.
+    pub(super) fn may_be_given_up(&self) -> bool {
+        let owes_rows = self.job.status.is_terminal() && self.rows.iter().any(|rows| !rows.owed.counts.is_empty());
+        let has_cause = self.needs_person() || self.waits_for_decision() || self.holds_up() || self.stops_its_set();
+        (has_cause || owes_rows || self.has_undecided_rows()) && !self.held
+    }
+
+    /// A resend of the file that may still be sent, or may have arrived.
+    pub(crate) fn open_resend(&self) -> Option<Uuid> {
+        let is_open = |status: Status| !status.is_terminal() || status == Status::OutcomeUnknown;
+        self.conditions.resent_by.iter().find(|resend| is_open(resend.status)).map(|resend| resend.job)
+    }
+
+    /// True of the latest resend of a file, if it failed because the partner still has a file of that name.
+    pub(super) fn is_resend_without_name(&self) -> bool {
+        let Self { job, conditions, .. } = self;
+        job.failure_reason == Some(FailureReason::FinalNameOccupied)
+            && conditions.resends.is_some()
+            && !kept_file::is_superseded(job, conditions)
     }
 
     /// What the partner has refused of this one file, unless their answers disagree or another copy may have been accepted.

@@ -1,17 +1,17 @@
 //! Lets a named person correct a recorded outcome, once per attempt.
 
 use uuid::Uuid;
-use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, FailureReason};
-use waybill_store::{self as store, CorrectedOutcome, Correction, CorrectionRefused, Pool, StoreError};
+use waybill_rules::verbs::Obstacle;
+use waybill_store::{self as store, CorrectedOutcome, Correction, CorrectionRefused, Pool};
 
-use super::decision::{PendingDecision, decided_before};
-use super::read::not_found;
+use super::decision::PendingDecision;
+use super::read::{not_found, record};
 use crate::action::{Action, Input};
 use crate::error::OperationError;
 use crate::message::Message;
-use crate::{explain, words};
+use crate::{explain, verbs, words};
 
 pub async fn correct(
     pool: &Pool,
@@ -27,7 +27,7 @@ pub async fn correct(
         {
             Ok(())
         }
-        Ok(Err(refused)) => Err(refusal(pool, job, attempt, &refused).await?),
+        Ok(Err(refused)) => Err(Box::pin(refusal(pool, job, attempt, &refused)).await?),
         Err(error) => Err(OperationError::of_write(error, Action::Explain(job.into()))),
     }
 }
@@ -58,44 +58,32 @@ pub fn correction_consequence(record: &explain::Record, corrected: CorrectedOutc
     format!("{records}{replaced} An attempt can be corrected only once. No file is sent or removed.")
 }
 
+/// Words the database's refusal, with what is recorded by now.
 async fn refusal(
     pool: &Pool,
     job: &Job,
     attempt: Uuid,
     refused: &CorrectionRefused,
-) -> Result<OperationError, StoreError> {
-    let said = words::sentence(&refused.to_string());
-    let (code, message) =
-        match (refused, decided_before(pool, JobId(job.id), AttemptId(attempt), EventKind::Corrected).await?) {
-            (CorrectionRefused::Absent, _) => return Ok(not_found(job.into())),
-            (CorrectionRefused::NotAsRecorded(found), None) => {
-                let message = Message::new(format!("The job is {}", words::state(found.status, found.failure_reason)));
-                let message = if found.attempt == Some(attempt) {
-                    message.text(", which is not what ").input(Input::RecordedOutcome).text(" says")
-                } else {
-                    message.text(format!(", and its current attempt is not {attempt}"))
-                };
-                ("NotAsRecorded", message.text("; nothing was changed."))
-            }
-            (CorrectionRefused::NotAsRecorded(_) | CorrectionRefused::AlreadyCorrected, by) => {
-                let said = words::sentence(&CorrectionRefused::AlreadyCorrected.to_string());
-                let by = by.as_deref().unwrap_or("by someone");
-                ("AlreadyCorrected", Message::new(format!("{said} It was corrected {by}; nothing was changed now.")))
-            }
-            (CorrectionRefused::NeverAuthorized, _) => ("NeverAuthorized", Message::new(said)),
-            (CorrectionRefused::NeverPublished, _) => ("NeverPublished", Message::new(said)),
-            (CorrectionRefused::SlotTaken, _) => {
-                let family = explain::Family::read(pool, job).await?;
-                let holder =
-                    job.replaces.and_then(|original| family.holder(original)).map_or_else(String::new, |holder| {
-                        format!(
-                            " That one is {}, which is {}.",
-                            holder.id,
-                            words::state(holder.status, holder.failure_reason)
-                        )
-                    });
-                ("SlotTaken", Message::new(format!("{said}{holder} Nothing was changed.")))
-            }
-        };
-    Ok(OperationError::conflict(code, message.see(Action::Explain(job.into()))))
+) -> Result<OperationError, OperationError> {
+    let now = record(pool, job.into()).await?;
+    let why = match refused {
+        CorrectionRefused::Absent => return Ok(not_found(job.into())),
+        CorrectionRefused::NotAsRecorded(found)
+            if found.attempt != Some(attempt) || now.event_of_attempt(EventKind::Corrected).is_none() =>
+        {
+            let message = Message::new(format!("The job is {}", words::state(found.status, found.failure_reason)));
+            let message = if found.attempt == Some(attempt) {
+                message.text(", which is not what ").input(Input::RecordedOutcome).text(" says")
+            } else {
+                message.text(format!(", and its current attempt is not {attempt}"))
+            };
+            let message = message.text("; nothing was changed.").see(Action::Explain(job.into()));
+            return Ok(OperationError::conflict("NotAsRecorded", message));
+        }
+        CorrectionRefused::NotAsRecorded(_) | CorrectionRefused::AlreadyCorrected => Obstacle::AlreadyCorrected,
+        CorrectionRefused::NeverAuthorized => Obstacle::NeverAuthorized,
+        CorrectionRefused::NeverPublished => Obstacle::NeverPublished,
+        CorrectionRefused::SlotTaken => Obstacle::OtherRetryCounts,
+    };
+    Ok(verbs::refusal(pool, why, &now).await)
 }

@@ -2,10 +2,8 @@
 //! job.
 
 use uuid::Uuid;
-use waybill_rules::ids::{AttemptId, JobId};
-use waybill_rules::job::status::EventKind;
 use waybill_rules::verbs;
-use waybill_store::{self as store, OutcomeDecision, Pool, StoreError};
+use waybill_store::{OutcomeDecision, Pool};
 
 use super::read::record;
 use crate::action::{JobRef, Outcome};
@@ -57,17 +55,4 @@ pub async fn prepare_decision(
         Some(why) => Err(refusal(pool, why, &record).await),
         None => PendingDecision::new(record, request),
     }
-}
-
-/// Who recorded an earlier event of this kind for the attempt, and when.
-pub(super) async fn decided_before(
-    pool: &Pool,
-    JobId(job): JobId,
-    AttemptId(attempt): AttemptId,
-    kind: EventKind,
-) -> Result<Option<String>, StoreError> {
-    let events = store::events_of(pool, job).await?;
-    Ok(events.into_iter().find(|event| event.kind == kind && event.attempt == attempt).map(|event| {
-        format!("by {} at {}", event.observed_by.as_deref().unwrap_or("someone"), words::at(event.recorded_at))
-    }))
 }

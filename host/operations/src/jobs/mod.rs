@@ -37,6 +37,7 @@ pub use read::{JobList, JobQuery, JobSummary, find, list, list_by_id, record, sh
 pub use receipt::receipt;
 pub use reconcile::{reconcile, reconciliation_consequence};
 pub use replace::{ReplaceRequest, Replacement, create_replacement, replace};
+pub(crate) use resend::copying;
 pub use resend::{CreatedResend, ResendRequest, create_copy, file_of, plan_copy, resend};
 pub use run_now::{RunNowAnswer, RunNowRequest, run_now};
 pub use unsent::{BulkReplacement, BulkRequest, replace_unsent};

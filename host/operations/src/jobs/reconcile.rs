@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
-use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, Status};
+use waybill_rules::verbs::Obstacle;
 use waybill_store::{self as store, JobSnapshot, Pool, ReconciliationByHand, Write};
 
-use super::decision::{PendingDecision, decided_before};
-use super::read::not_found;
+use super::decision::PendingDecision;
+use super::read::{not_found, record};
 use crate::action::{Action, Outcome};
 use crate::error::OperationError;
-use crate::explain;
 use crate::message::Message;
+use crate::verbs::refusal::decided;
+use crate::{explain, verbs};
 
 /// This long after the decision, a host checks whether an acknowledgment contradicts it, and removes temporary files.
 const LOOK_AFTER: Duration = Duration::from_mins(1);
@@ -36,10 +37,7 @@ pub async fn reconcile(pool: &Pool, pending: &PendingDecision, outcome: Outcome)
     match store::reconcile_by_hand(pool, by_hand).await {
         Ok(Write::Written(())) => Ok(()),
         Ok(Write::Absent) => Err(not_found(job.into())),
-        Ok(Write::Refused(found)) => {
-            let settled = decided_before(pool, JobId(job.id), AttemptId(attempt), EventKind::Reconciled).await?;
-            Err(refusal(pending, outcome, &found, settled))
-        }
+        Ok(Write::Refused(found)) => Err(Box::pin(refusal(pool, pending, outcome, &found)).await?),
         Err(error) => Err(OperationError::of_write(error, Action::Explain(job.into()))),
     }
 }
@@ -50,66 +48,58 @@ pub const fn reconciliation_consequence(job: &Job, outcome: Outcome) -> &'static
         Outcome::Completed if job.delivery_authorized_at.is_none() => {
             "records, in your name, that the partner has this job's file. It works only for a job that is blocked by \
              recovery mode. \
-             The job ends as Completed. This is final, and cannot be corrected."
+             The job ends as delivered. This is final, and cannot be corrected."
         }
         Outcome::Completed => {
-            "records, in your name, that the partner has this attempt's file. The job ends as Completed and cannot \
+            "records, in your name, that the partner has this attempt's file. The job ends as delivered and cannot \
              be retried. A mistake can be corrected only once."
         }
         Outcome::NotDelivered => {
             "records, in your name, that the partner does not have the file, or refused it, and that this attempt \
-             can no longer deliver it. The job ends as Failed/NotDelivered and can be retried: if you are wrong, \
+             can no longer deliver it. The job ends as failed and can be retried: if you are wrong, \
              the partner may get the file twice. A mistake can be corrected only once."
         }
     }
 }
 
-fn refusal(
+/// Words the database's refusal, with what is recorded by now.
+async fn refusal(
+    pool: &Pool,
     pending: &PendingDecision,
     outcome: Outcome,
     found: &JobSnapshot,
-    settled: Option<String>,
-) -> OperationError {
-    let see = |text: String| Message::new(text).see(Action::Explain((&pending.record.job).into()));
-    let (attempt, status) = (pending.attempt, found.status);
-    if let Some(by) = settled {
-        let text = format!(
-            "This attempt's outcome was already settled {by}; nothing was changed. The job is now {status}. If \
-             that is wrong, correct the recorded outcome."
-        );
-        return OperationError::conflict("AlreadyReconciled", see(text));
-    }
-    if found.attempt != Some(attempt) {
-        let current = found.attempt.map_or_else(|| "none".to_owned(), |attempt| attempt.to_string());
-        let text = format!("The job's current attempt is {current}, not {attempt}; nothing was changed.");
-        return OperationError::conflict("AnotherAttempt", see(text));
-    }
-    let (code, text) = match status {
-        Status::OutcomeUnknown if !found.publish_intended && outcome == Outcome::Completed => {
-            let text = "This attempt was never authorized to publish, so a file at the partner cannot be from it; nothing \
-                 was changed. It can only be settled as not delivered.";
-            ("NeverPublished", text.to_owned())
+) -> Result<OperationError, OperationError> {
+    let (job, attempt, status) = ((&pending.record.job).into(), pending.attempt, found.status);
+    let now = record(pool, job).await?;
+    let see = |text: String| Message::new(text).see(Action::Explain(job));
+    let conflict = |code, text| Ok(OperationError::conflict(code, see(text)));
+    let why = match status {
+        _ if found.attempt != Some(attempt) => {
+            let current = found.attempt.map_or_else(|| "none".to_owned(), |attempt| attempt.to_string());
+            let text = format!("The job's current attempt is {current}, not {attempt}; nothing was changed.");
+            return conflict("AnotherAttempt", text);
         }
-        Status::OutcomeUnknown => {
-            return OperationError::try_again(
-                "Moved",
-                see("The job changed in the meantime; nothing was changed.".to_owned()),
+        _ if let Some(settled) = now.event_of_attempt(EventKind::Reconciled) => {
+            let text = format!(
+                "This attempt's outcome was already settled {}; nothing was changed. The job is now {status}. If that \
+                 is wrong, correct the recorded outcome.",
+                decided(settled)
             );
+            return conflict("AlreadyReconciled", text);
         }
-        Status::Queued | Status::Running | Status::Delivering => (
-            "NotEnded",
-            format!("The job is {status} and has not ended yet; nothing was changed. Its outcome will be recorded."),
-        ),
-        Status::Completed | Status::Failed => (
-            "NotUnknown",
-            format!(
+        Status::OutcomeUnknown if !found.publish_intended && outcome == Outcome::Completed => Obstacle::NeverPublished,
+        Status::OutcomeUnknown => {
+            let text = "The job changed in the meantime; nothing was changed.".to_owned();
+            return Ok(OperationError::try_again("Moved", see(text)));
+        }
+        Status::Completed | Status::Failed => {
+            let text = format!(
                 "The job is already {status}; nothing was changed. If that is wrong, correct the recorded outcome."
-            ),
-        ),
-        Status::Canceled | Status::Rejected | Status::Stopped => (
-            "NothingSent",
-            format!("The job ended as {status} before anything was sent, so there is no outcome to settle."),
-        ),
+            );
+            return conflict("NotUnknown", text);
+        }
+        Status::Queued | Status::Running | Status::Delivering => Obstacle::NotEnded,
+        Status::Canceled | Status::Rejected | Status::Stopped => Obstacle::NothingSent,
     };
-    OperationError::conflict(code, see(text))
+    Ok(verbs::refusal(pool, why, &now).await)
 }

@@ -172,9 +172,7 @@ async fn notes(
         ours == FoundFile::Ours || (ours == FoundFile::PossiblyOurs && request.overwrite_agreement.is_none())
     };
     let removed = family.seen_file(original).filter(|_| file.replacing.found.is_some_and(is_removed));
-    notes.extend(
-        removed.map(|seen| format!("You confirm that the file has been removed. {}", explain::in_the_way(seen))),
-    );
+    notes.extend(removed.map(|seen| format!("You confirm that the file has been removed. {}", seen.in_the_way())));
     notes.extend(family.adopted_file().filter(|file| file.overtaken).map(|_| explain::adoption::OVERTAKEN.to_owned()));
     if store::installation_in_recovery_mode(pool).await? {
         notes.push(HELD.to_owned());

@@ -18,7 +18,6 @@ use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::explain::{Reach, Record};
 use crate::message::Message;
-use crate::standing::Standings;
 use crate::verbs::{refusal, wording};
 
 #[derive(Debug, Clone)]
@@ -66,25 +65,32 @@ pub async fn plan_copy(
         Some(name) => Some(other_name(pool, found, &name).await?),
         None => None,
     };
-    let files = files_of(job.id, conditions).into_iter().map(|(id, _)| id);
-    let files: Vec<_> = files.filter(|id| whole_set || *id == job.id).collect();
-    let standing = Standings::read(pool, &[job.id]).await?.of(job.id);
-    let is_forgotten = conditions.set.as_ref().and_then(|set| set.files.last()).is_some_and(|last| last.is_forgotten);
-    let content = conditions.kept.as_ref().map(|kept| &kept.content).or(conditions.upload.as_ref());
-    let copying = Copying {
-        anyway: request.anyway,
-        wants_rows,
-        is_partly_accepted: standing.is_some_and(|standing| standing.result == Some(AnswerResult::PartlyAccepted)),
-        has_decided_rows: store::verbs::has_decided_rows(pool, &files).await?,
-        is_of_other_job: conditions.resends.is_some() || is_forgotten || found.delivery().job != job.id,
-        is_stored: content.is_some_and(|content| !content.removed),
-        earlier_copies: store::verbs::copies(pool, job.id).await?,
-    };
+    let copying = Copying { anyway: request.anyway, wants_rows, ..copying(pool, found, whole_set).await? };
     let new = NewResend { id: Uuid::now_v7(), of: job.id, by: request.by, reason: request.reason, name, whole_set };
     match verbs::copy(facts, copying) {
         Ok(plan) => Ok((plan, new)),
         Err(why) => Err(refusal(pool, why, found).await),
     }
+}
+
+/// The facts about a copy of the job's file or, with `whole_set`, of all files if it is the job of a set.
+pub(crate) async fn copying(pool: &Pool, found: &Record, whole_set: bool) -> Result<Copying, OperationError> {
+    let Record { job, conditions, .. } = found;
+    let whole_set = whole_set && conditions.set.as_ref().is_some_and(|set| !set.is_member());
+    let files = files_of(job.id, conditions).into_iter().map(|(id, _)| id);
+    let files: Vec<_> = files.filter(|id| whole_set || *id == job.id).collect();
+    let is_forgotten = conditions.set.as_ref().and_then(|set| set.files.last()).is_some_and(|last| last.is_forgotten);
+    let content = conditions.kept.as_ref().map(|kept| &kept.content).or(conditions.upload.as_ref());
+    Ok(Copying {
+        is_partly_accepted: found.standing().is_some_and(|one| one.result == Some(AnswerResult::PartlyAccepted)),
+        has_decided_rows: store::verbs::has_decided_rows(pool, &files).await?,
+        is_of_other_job: conditions.resends.is_some() || is_forgotten || found.delivery().job != job.id,
+        is_stored: content.is_some_and(|content| !content.removed),
+        is_set_incomplete: whole_set && conditions.set.as_ref().is_some_and(|set| set.missing().is_some()),
+        has_open_copy: found.open_resend().is_some(),
+        earlier_copies: store::verbs::copies(pool, job.id).await?,
+        ..Copying::default()
+    })
 }
 
 /// Plans and creates a copy. Returns the resend, and what it will do in sentences.
@@ -126,7 +132,7 @@ fn require_created(outcome: ResendOutcome, about: JobRef) -> Result<(), Operatio
             "This file cannot be resent, because a newer version of one of its rows has been sent since. To \
              send the current versions of its rows, use `waybill row resend`.",
         ),
-        ResendOutcome::ResendOpen => ("ResendOpen", "An earlier resend of this file is not settled yet."),
+        ResendOutcome::ResendOpen => ("ResendOpen", wording::obstacle(Obstacle::CopyOpen)),
     };
     Err(OperationError::conflict(
         code,

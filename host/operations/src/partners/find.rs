@@ -84,24 +84,20 @@ fn not_found(bundles: &Bundles, asked: &str, ids: &BTreeSet<Uuid>, unread: Vec<S
         .with("unread", unread)
 }
 
-/// A server is not checked against a refused bundle, because the result would be mistaken for that of the active
-/// contract.
+/// Nothing runs with a refused bundle, because the result would be mistaken for that of the active version.
 fn refused(bundle: &ExaminedBundle, status: &DestinationStatus) -> OperationError {
     let part = if bundle.problems.is_empty() && !bundle.refused.is_empty() { "a part of " } else { "" };
     let (id, why) = (status.destination, status.why.as_deref().unwrap_or_default());
     let text = format!(
-        "hosts refuse {part}the bundle {}, so {} cannot be checked: {why}\nThe server was not contacted, and nothing was recorded. Fix the bundle (`waybill plugin inspect` shows all its problems), then run: ",
+        "hosts refuse {part}the bundle {}, so {} cannot be used for this request: {why}\nNothing was done. Fix the bundle (`waybill plugin inspect` shows all its problems), then repeat the request.",
         bundle.bundle, status.name
     );
-    OperationError::conflict(
-        "Refused",
-        Message::new(text).action(crate::action::Action::CheckServer { tenant: status.tenant, destination: id }),
-    )
-    .with("destination", json!(id))
-    .with("bundle", bundle.bundle.as_str())
-    .with("why", why)
-    .with("in_database", status.in_database)
-    .with("recorded", false)
+    OperationError::conflict("Refused", Message::new(text))
+        .with("destination", json!(id))
+        .with("bundle", bundle.bundle.as_str())
+        .with("why", why)
+        .with("in_database", status.in_database)
+        .with("recorded", false)
 }
 
 /// The bundles whose `destinations.toml` could not be read. The missing destination may be in one of them.

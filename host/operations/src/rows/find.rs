@@ -21,6 +21,7 @@ use super::matching::{self, Candidate, Matches};
 use super::story::{NextStep, Sources, StoryEntry, StoryKind};
 use super::values;
 use crate::error::OperationError;
+use crate::explain::RowPlans;
 use crate::message::Message;
 use crate::row_words::{money, why_owed};
 use crate::standing::Standings;
@@ -150,7 +151,11 @@ async fn describe(pool: &Pool, row: Candidate<'_>) -> Result<Option<FoundRow>, O
         standings: &Standings::read(pool, &jobs).await?,
         decisions: &store::decisions::about(pool, &jobs).await?,
     };
-    let (story, next_step) = (sources.story(), sources.next_step().filter(|_| !record.is_retired));
+    let plans = match sources.job_to_decide_at() {
+        Some(job) => Box::pin(RowPlans::read(pool, job, id)).await?,
+        None => None,
+    };
+    let (story, next_step) = (sources.story(), sources.next_step(plans.as_ref()).filter(|_| !record.is_retired));
     let destination_name = store::destination_state(pool, record.destination).await?.map_or_default(|one| one.name);
     let with = if key.is_some() { "" } else { "with " };
     let subject = if name.is_empty() {

@@ -21,8 +21,10 @@ use waybill_store::rows::search::{RowFacts, RowFinding};
 use super::history::{RowEvent, RowState, doubt_in_words, result_in_words};
 use super::problems::allows_decision_by_row;
 use crate::decisions::{self, with_reason};
+use crate::explain::RowPlans;
 use crate::row_words::{ADVICE_ON_MISSING_ROWS, why_owed};
 use crate::standing::Standings;
+use crate::verbs::wording;
 use crate::words::bounded;
 
 const WRITTEN_OFF_AND_ACCEPTED: &str = "It was written off, but the partner has also accepted it. Ask them whether they \
@@ -204,8 +206,15 @@ impl Sources<'_> {
         }
     }
 
-    /// `None` if the row needs nobody, and nothing more is going to happen.
-    pub fn next_step(&self) -> Option<NextStep> {
+    /// The job at which a person can retry or give up this row alone.
+    pub fn job_to_decide_at(&self) -> Option<Uuid> {
+        let owed = self.facts.owed.as_ref().filter(|owed| owed.why.needs_person());
+        if self.standing == RowStanding::Refused { self.job } else { owed?.job }
+    }
+
+    /// `None` if the row needs nobody, and nothing more is going to happen. `plans` are those at [`Self::job_to_decide_at`].
+    pub fn next_step(&self, plans: Option<&RowPlans>) -> Option<NextStep> {
+        let can_give_up = plans.is_some_and(|plans| plans.can_write_off);
         let step = |advice: &str, job| Some(NextStep { advice: advice.to_owned(), job, ..NextStep::default() });
         if let Some(record) = self.verdicts.values().find_map(|verdict| verdict.unmatched.as_ref()) {
             let advice = "Review the partner's answer, and match it if it is about this row. Otherwise dismiss it.";
@@ -213,20 +222,20 @@ impl Sources<'_> {
         }
         let last_job = self.history.iter().rev().find_map(|event| event.job);
         match (self.standing, &self.facts.owed) {
-            (RowStanding::Refused, _) => Some(self.after_refusal(self.job?)),
+            (RowStanding::Refused, _) => Some(self.after_refusal(self.job?, plans?)),
             (RowStanding::Owed, Some(owed)) if owed.why == WhyOwed::Bad => {
                 let advice = "Correct the row in your database, and it goes into the next file. If it must not be sent, give it up.";
-                Some(NextStep { can_give_up: owed.job.is_some(), ..step(advice, owed.job)? })
+                Some(NextStep { can_give_up, ..step(advice, owed.job)? })
             }
             (RowStanding::Owed, Some(owed)) if owed.why == WhyOwed::Missing && owed.job.is_some() => {
                 step(&format!("It is {}. {ADVICE_ON_MISSING_ROWS}", why_owed(owed.why)), owed.job)
             }
             (RowStanding::Owed | RowStanding::InDoubt, Some(owed)) if owed.why.needs_person() => {
                 let place = if owed.job.is_some() { "its job" } else { "the partner's balance" };
-                let or_else = if owed.job.is_some() { " If only this row must not be sent, give it up." } else { "" };
+                let or_else = if can_give_up { " If only this row must not be sent, give it up." } else { "" };
                 let advice =
                     format!("It is {}, so it is not sent until you decide. See {place}.{or_else}", why_owed(owed.why));
-                Some(NextStep { can_give_up: owed.job.is_some(), ..step(&advice, owed.job)? })
+                Some(NextStep { can_give_up, ..step(&advice, owed.job)? })
             }
             (RowStanding::Owed, _) => step(
                 "Wait for the next file, which has the row if the query returns it and no row that it belongs to needs \
@@ -277,26 +286,24 @@ impl Sources<'_> {
         }
     }
 
-    fn after_refusal(&self, job: Uuid) -> NextStep {
+    fn after_refusal(&self, job: Uuid, plans: &RowPlans) -> NextStep {
         let file = self.standings.of_file(job);
+        let advice = match &plans.retry {
+            _ if !file.is_some_and(Standing::can_decide_by_row) => "Decide at its job, which says what to check first.",
+            Err(why) => wording::obstacle(*why),
+            Ok(plan) if plan.duplicates > 0 => {
+                "The partner calls it a duplicate, so ask whether they have processed it before. If they have, give it \
+                 up. Retry it only if they have not."
+            }
+            Ok(_) => "Correct the row in your database, then retry it. If it is no longer needed, give it up.",
+        };
         let can_decide = allows_decision_by_row(file);
-        let is_duplicate = |one: &RowFinding| {
-            one.job == job && codes::is_duplicate(one.reader.as_deref(), &one.code, one.reason.as_deref())
-        };
-        let advice = if !file.is_some_and(Standing::can_decide_by_row) {
-            "Decide at its job, which says what to check first."
-        } else if self.facts.findings.iter().any(is_duplicate) {
-            "The partner calls it a duplicate, so ask whether they have processed it before. If they have, give it up. \
-             Retry it only if they have not."
-        } else {
-            "Correct the row in your database, then retry it. If it is no longer needed, give it up."
-        };
         NextStep {
             advice: advice.to_owned(),
             job: Some(job),
             answer: None,
-            can_retry: can_decide,
-            can_give_up: can_decide,
+            can_retry: can_decide && plans.retry.as_ref().is_ok_and(|plan| !plan.steps.is_empty()),
+            can_give_up: can_decide && plans.can_write_off,
         }
     }
 }

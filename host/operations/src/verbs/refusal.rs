@@ -1,9 +1,10 @@
 //! Words the planner's refusal, with the facts about the file that a person needs in order to go on.
 
 use waybill_rules::ids::{DestinationId, TenantId};
+use waybill_rules::job::status::EventKind;
 use waybill_rules::policy::Conditions;
 use waybill_rules::verbs::Obstacle;
-use waybill_store::{Pool, ReplacementRefused};
+use waybill_store::{AttemptEvent, Pool, ReplacementRefused};
 
 use super::wording;
 use crate::action::{Action, Input, JobRef};
@@ -56,7 +57,7 @@ async fn worded(pool: &Pool, why: Obstacle, record: &Record) -> Result<Operation
                 .input(Input::OverwriteAgreement)
                 .text(".")
             } else {
-                let in_the_way = explain::in_the_way(seen);
+                let in_the_way = seen.in_the_way();
                 Message::new(format!("{in_the_way} Nothing was created. Once they have removed it, confirm that with "))
                     .input(Input::FileRemoved)
                     .text("; or create a new job with its own key.")
@@ -72,6 +73,24 @@ async fn worded(pool: &Pool, why: Obstacle, record: &Record) -> Result<Operation
             let state = words::state(job.status, job.failure_reason);
             Message::new(format!("The job is {state} and has never started, so there is no outcome to settle."))
         }
+        Obstacle::NotEnded | Obstacle::NothingSent | Obstacle::NeverAuthorized | Obstacle::NeverPublished => {
+            explained(format!("{text} It is {}; nothing was changed.", words::state(job.status, job.failure_reason)))
+        }
+        Obstacle::AlreadyCorrected => {
+            let by = record
+                .event_of_attempt(EventKind::Corrected)
+                .map_or_default(|event| format!(" It was corrected {}.", decided(event)));
+            explained(format!("{text}{by} Nothing was changed."))
+        }
+        Obstacle::OtherRetryCounts => {
+            let other = family.holder(original.id).map_or_default(|retry| {
+                format!(" That one is {}, which is {}.", retry.id, words::state(retry.status, retry.failure_reason))
+            });
+            explained(format!("{text}{other} Nothing was changed."))
+        }
+        Obstacle::CopyOpen if let Some(id) = record.open_resend() => {
+            Message::new(format!("Nothing was created. {text}")).see(Action::Explain(JobRef { id, ..job.into() }))
+        }
         Obstacle::LossNotAccepted => Message::new(format!("Nothing was changed. {text} ")).action(Action::AcceptLoss),
         Obstacle::CopyRepeatsAcceptedRows | Obstacle::CopyRepeatsDecidedRows => {
             let counts = record.standing().filter(|_| why == Obstacle::CopyRepeatsAcceptedRows);
@@ -85,6 +104,11 @@ async fn worded(pool: &Pool, why: Obstacle, record: &Record) -> Result<Operation
         _ => return Ok(wording::refusal(why, &Box::pin(Story::read(pool, job.into())).await?)),
     };
     Ok(wording::refused(why, message))
+}
+
+/// Who recorded the event, and when.
+pub(crate) fn decided(event: &AttemptEvent) -> String {
+    format!("by {} at {}", event.observed_by.as_deref().unwrap_or("someone"), words::at(event.recorded_at))
 }
 
 fn barred(conditions: &Conditions) -> Message {

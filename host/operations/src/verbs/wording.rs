@@ -237,6 +237,23 @@ pub const fn obstacle(why: Obstacle) -> &'static str {
         Obstacle::FileStillThere => "The partner must first remove the file that has this name.",
         Obstacle::SlotTaken => "This delivery already has a retry.",
         Obstacle::NoAttempt => "The job has never started, so there is no outcome to settle.",
+        Obstacle::NotEnded => "The job has not ended yet. Its outcome will be recorded.",
+        Obstacle::NothingSent => "The job ended before anything was sent, so there is no outcome to settle.",
+        Obstacle::NeverAuthorized => {
+            "This attempt was never authorized to deliver, so a file at the partner cannot be its own."
+        }
+        Obstacle::NeverPublished => {
+            "This attempt was never authorized to publish, so a file at the partner cannot be from it."
+        }
+        Obstacle::AlreadyCorrected => {
+            "This attempt's record was already corrected, which is possible only once. Settle anything further outside \
+             Waybill."
+        }
+        Obstacle::OtherRetryCounts => {
+            "Another retry of this delivery is active, has or may have delivered, or found the original file. Only one \
+             can count as delivered."
+        }
+        Obstacle::CopyOpen => "An earlier resend of this file is not settled yet.",
         Obstacle::LossNotAccepted => {
             "The job is blocked by recovery mode. If the partner does not have its file, unblock it:"
         }
@@ -297,7 +314,13 @@ pub fn refused(why: Obstacle, message: Message) -> OperationError {
         Obstacle::NeedsDecision => "NeedsDecision",
         Obstacle::CannotOverwrite => "CannotOverwrite",
         Obstacle::FileStillThere => "FileStillThere",
-        Obstacle::SlotTaken => "SlotTaken",
+        Obstacle::SlotTaken | Obstacle::OtherRetryCounts => "SlotTaken",
+        Obstacle::NotEnded => "NotEnded",
+        Obstacle::NothingSent => "NothingSent",
+        Obstacle::NeverAuthorized => "NeverAuthorized",
+        Obstacle::NeverPublished => "NeverPublished",
+        Obstacle::AlreadyCorrected => "AlreadyCorrected",
+        Obstacle::CopyOpen => "ResendOpen",
         Obstacle::NoAttempt => "NoAttempt",
         Obstacle::NotDelivered => "NotDelivered",
         Obstacle::NotKept => "NotKept",

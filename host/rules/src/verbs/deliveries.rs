@@ -1,10 +1,13 @@
 //! Plans the verbs that act on a delivery: retry, resend and settle.
 
+use uuid::Uuid;
+
 use super::closing::Refusal;
 use super::facts::{Arrival, Delivery, File, Stakes};
 use super::plan::{Effect, LeftOut, Obstacle, Plan, Refused, Step};
 use super::replacement::{Statements, is_candidate, obstacle_to_replacing};
 use super::rows::Rows;
+use crate::job::status::Status;
 
 /// Plans to send again what was refused or not delivered, in the job's own file and in the other files of its set or
 /// run.
@@ -121,6 +124,10 @@ pub struct Copying {
     /// The file is another job's, such as the first copy of a resend, so only the database knows whether it can be sent.
     pub is_of_other_job: bool,
     pub is_stored: bool,
+    /// The copy is one of a whole set, and a file of that set is not delivered.
+    pub is_set_incomplete: bool,
+    /// An earlier copy may still be sent, or may have arrived.
+    pub has_open_copy: bool,
     pub earlier_copies: u64,
 }
 
@@ -132,8 +139,13 @@ pub fn copy(delivery: &Delivery, facts: Copying) -> Result<Plan, Obstacle> {
         (delivery.is_run, Obstacle::HasPieces),
         (facts.is_partly_accepted && !facts.anyway, Obstacle::CopyRepeatsAcceptedRows),
         (facts.has_decided_rows && !facts.anyway, Obstacle::CopyRepeatsDecidedRows),
-        (!facts.is_of_other_job && file.arrival != Arrival::Delivered, Obstacle::NotDelivered),
+        (
+            !facts.is_of_other_job && (file.arrival != Arrival::Delivered || facts.is_set_incomplete),
+            Obstacle::NotDelivered,
+        ),
         (!facts.is_of_other_job && !facts.is_stored, Obstacle::NotKept),
+        (facts.has_open_copy, Obstacle::CopyOpen),
+        (delivery.is_retired, Obstacle::Retired),
     ];
     let plan = Plan::of(vec![file.step(Effect::SendCopy, file.contents.clone())]);
     Obstacle::first_of(reasons).map_or(Ok(Plan { earlier_copies: facts.earlier_copies, ..plan }), Err)
@@ -157,7 +169,7 @@ pub fn settle(
     delivery: &Delivery,
     is_delivered: bool,
     may_overturn: bool,
-    names_attempt: bool,
+    attempt: Option<Uuid>,
 ) -> Result<Plan, Obstacle> {
     let file = &delivery.named;
     match file.recorded_outcome {
@@ -166,7 +178,10 @@ pub fn settle(
         Some(_) if !may_overturn => return Err(Obstacle::OppositeRecorded),
         Some(_) | None => {}
     }
-    if let Some(why) = obstacle_to_settling(delivery, is_delivered, names_attempt) {
+    // The database refuses a request that names another attempt.
+    let of_attempt =
+        || obstacle_of_attempt(file, is_delivered).filter(|_| attempt.is_none() || attempt == file.settling.attempt);
+    if let Some(why) = obstacle_to_settling(delivery, is_delivered, attempt.is_some()).or_else(of_attempt) {
         return Err(why);
     }
     let effect = if is_delivered { Effect::RecordDelivered } else { Effect::RecordNotDelivered };
@@ -184,15 +199,30 @@ pub fn settle(
 
 /// Why a person cannot record this outcome for the job, whatever is recorded so far. The database checks the attempt.
 pub fn obstacle_to_settling(delivery: &Delivery, is_delivered: bool, names_attempt: bool) -> Option<Obstacle> {
-    let facts = &delivery.named.ending;
+    let (facts, job) = (&delivery.named.ending, &delivery.named.settling);
+    let has_attempt = job.attempt.is_some() || (job.may_lack_attempts && facts.awaits_recovery);
     let reasons = [
         (delivery.is_run, Obstacle::HasPieces),
         (facts.is_purged, Obstacle::Purged),
-        (!(facts.has_attempt || names_attempt), Obstacle::NoAttempt),
+        (!(has_attempt || names_attempt), Obstacle::NoAttempt),
         (facts.is_partly_accepted && !is_delivered, Obstacle::PartlyAccepted),
         (facts.awaits_recovery && !is_delivered, Obstacle::LossNotAccepted),
     ];
     Obstacle::first_of(reasons)
+}
+
+/// Why the job's current attempt cannot get this outcome.
+fn obstacle_of_attempt(file: &File, is_delivered: bool) -> Option<Obstacle> {
+    let (job, is_correction) = (&file.settling, file.recorded_outcome.is_some());
+    let reasons = [
+        (matches!(job.status, Some(Status::Queued | Status::Running | Status::Delivering)), Obstacle::NotEnded),
+        (matches!(job.status, Some(Status::Canceled | Status::Rejected | Status::Stopped)), Obstacle::NothingSent),
+        (is_correction && !job.was_authorized, Obstacle::NeverAuthorized),
+        (is_delivered && !job.may_have_published, Obstacle::NeverPublished),
+        (is_correction && job.is_corrected, Obstacle::AlreadyCorrected),
+        (is_correction && is_delivered && job.has_other_retry, Obstacle::OtherRetryCounts),
+    ];
+    Obstacle::first_of(reasons).filter(|_| !job.may_lack_attempts)
 }
 
 /// Combines the decisions about each file into a plan. If there is no step, returns the most informative obstacle.

@@ -5,6 +5,7 @@ use uuid::Uuid;
 use super::closing::Refusal;
 use super::plan::{Effect, Step};
 use super::rows::Rows;
+use crate::job::status::Status;
 use crate::status::delivery::FileState;
 
 /// The job that a person has named, and the other files of its set or run that a decision may concern.
@@ -64,7 +65,24 @@ pub struct File {
     /// What is in the file, if that is known.
     pub contents: Rows,
     pub rows: Stakes,
+    pub settling: Settling,
     pub ending: Ending,
+}
+
+/// The facts about one job that decide which outcome a person can record for it.
+#[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct Settling {
+    pub status: Option<Status>,
+    pub attempt: Option<Uuid>,
+    /// A restore may have erased the attempt that delivered its file.
+    pub may_lack_attempts: bool,
+    /// It has passed cutoff 2.
+    pub was_authorized: bool,
+    pub may_have_published: bool,
+    pub is_corrected: bool,
+    /// It is a retry, and another retry counts as the key's delivery.
+    pub has_other_retry: bool,
 }
 
 /// What else decides whether and how a file's delivery can end.
@@ -83,7 +101,6 @@ pub struct Ending {
     /// Its rows may have been sent again in the time that a restore has lost.
     pub is_before_loss: bool,
     pub is_purged: bool,
-    pub has_attempt: bool,
     /// Recovery mode blocks it, or its key, until a person says whether the partner has its file.
     pub awaits_recovery: bool,
     /// The partner has accepted a part of this very job's file.

@@ -20,7 +20,7 @@ pub use closing::{Closing, Refusal, RowsDecision};
 pub use deliveries::{
     Copying, copy, obstacle_to_settling, replace_missing, resend_rows, retry, retry_rows, settle, write_off_rows,
 };
-pub use facts::{Arrival, Delivery, Ending, File, FoundFile, Replacing, Stakes};
+pub use facts::{Arrival, Delivery, Ending, File, FoundFile, Replacing, Settling, Stakes};
 pub use give_up::{GiveUp, GivingUpAs, give_up, give_up_as_one};
 pub use plan::{Effect, LeftOut, Obstacle, Plan, Refused, Step};
 pub use replacement::{Overwrite, Statements, obstacle_to_replacing};

@@ -33,6 +33,7 @@ fn files(job: u128) -> impl Iterator<Item = File> {
             recorded_outcome: is_delivered.then_some(true),
             refusal,
             replacing: Replacing { original: job, accepts_retry: bit(5), ..Replacing::default() },
+            settling: Settling { attempt: Some(job), was_authorized: true, may_have_published: true, ..Settling::default() },
             is_kept: bit(6),
             was_not_approved: bit(7),
             has_fixed_name: bit(9),
@@ -42,7 +43,6 @@ fn files(job: u128) -> impl Iterator<Item = File> {
                 may_have_arrived: arrival == Arrival::Unknown,
                 is_before_loss: bit(8),
                 are_rows_known: true,
-                has_attempt: true,
                 ..Ending::default()
             },
             has_ledger: true,
@@ -195,11 +195,11 @@ fn only_an_explicit_confirmation_replaces_an_unknown_file_or_overturns_an_outcom
         assert_eq!(copied.is_ok(), file.arrival == Arrival::Delivered, "{file:?}");
     }
     let delivered = alone(&File { recorded_outcome: Some(true), ..files(1).next().unwrap() });
-    assert_eq!(settle(&delivered, true, true, false), Err(Obstacle::AlreadyRecorded));
-    assert_eq!(settle(&delivered, false, false, false), Err(Obstacle::OppositeRecorded));
-    assert_eq!(settle(&delivered, false, true, false).unwrap().sent.count, CONTENTS);
+    assert_eq!(settle(&delivered, true, true, None), Err(Obstacle::AlreadyRecorded));
+    assert_eq!(settle(&delivered, false, false, None), Err(Obstacle::OppositeRecorded));
+    assert_eq!(settle(&delivered, false, true, None).unwrap().sent.count, CONTENTS);
     let refused = alone(&File { is_refused_by_partner: true, ..delivered.named });
-    assert!(settle(&refused, false, false, false).unwrap().has(Effect::RecordNotDelivered));
+    assert!(settle(&refused, false, false, None).unwrap().has(Effect::RecordNotDelivered));
 }
 
 #[test]

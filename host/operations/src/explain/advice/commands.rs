@@ -3,53 +3,42 @@
 use serde_json::Value;
 
 use crate::action::Action;
+use crate::command_line::{self, Names};
 use crate::explain::Record;
-use crate::{command_line, ids};
+use crate::ids;
 
-/// `missing` is a parameter that a new job needs besides those of this one.
-pub(super) fn with_names(record: &Record, action: &Action, missing: Option<String>) -> String {
+pub(super) fn with_names(record: &Record, action: &Action) -> String {
     let job = &record.job;
-    // A job whose outcome is unknown keeps its attempt, so the command need not name it.
+    // A job keeps its attempt once it has an outcome, so the command need not name it.
     let mut action = action.clone();
-    if let Action::Reconcile { attempt, .. } = &mut action {
+    if let Action::Reconcile { attempt, .. } | Action::Correct { attempt, .. } = &mut action {
         *attempt = None;
     }
-    let mut command = command_line::command(&action);
-    // Refused rows count as sent, so giving them up can only write them off.
-    if record.action_to_send_refused_rows().is_some() {
-        command = command.replace(command_line::ANY_ROWS_DECISION, "written-off");
-    } else if record.conditions.set.as_ref().is_some_and(|set| set.has_begun && set.missing().is_some()) {
-        command = command.replace(command_line::ANY_ROWS_DECISION, "'owed|all-owed|held|written-off'");
-    }
-    if let Some(destination) = record.destination.as_ref().filter(|state| is_name(&state.name)) {
-        command = command.replace(&destination.id.to_string(), &destination.name);
-    }
-    let tenant = match &record.tenant_option {
-        Some(name) if is_one_word(name) => format!(" --tenant {name}"),
-        Some(_) => format!(" --tenant {}", job.tenant),
-        None => String::new(),
+    let tenant_option = match &record.tenant_option {
+        Some(name) => is_one_word(name).then(|| format!(" --tenant {name}")),
+        None => Some(String::new()),
     };
-    let by_id = format!(" --tenant {}", job.tenant);
     // A key is unique only within its tenant, and it would not say which of several jobs is meant.
-    if record.family.jobs().len() == 1 && is_name(&job.delivery_key) && tenant != by_id {
-        let named = format!("{}{tenant}", job.delivery_key);
-        command = command.replace(&job.id.to_string(), &named);
-    }
-    command = command.replace(&by_id, &tenant);
-    let rejected_for = job.rejection.as_ref().and_then(|rejection| rejection.get("code")?.as_str());
-    if matches!(action, Action::Create { .. }) && !rejected_for.is_some_and(|code| code.starts_with("scope_")) {
-        let known = job.scope.as_object().into_iter().flatten().map(|(name, value)| match value {
-            Value::String(text) => format!("{name}={text}"),
-            other => format!("{name}={other}"),
-        });
-        let pairs: Vec<String> = known.chain(missing.map(|name| format!("{name}=VALUE"))).collect();
-        // A scope that would need quotes, or is long, is left for the person to fill in.
-        if pairs.len() <= 4 && pairs.iter().all(|pair| is_one_word(pair)) {
-            let options = pairs.iter().fold(String::new(), |options, pair| options + " --scope " + pair);
-            command = command.replace(" --scope NAME=VALUE", &options);
-        }
-    }
-    command
+    let is_key_enough = record.family.jobs().len() == 1 && is_name(&job.delivery_key) && tenant_option.is_some();
+    let destination = record.destination.as_ref().filter(|state| is_name(&state.name));
+    let names = Names {
+        job: is_key_enough.then_some((job.id, job.delivery_key.as_str())),
+        destination: destination.map(|state| (state.id, state.name.as_str())),
+        tenant_option,
+        scope: scope_of_new_job(record),
+    };
+    command_line::command_with(&action, &names)
+}
+
+/// `None` if the person must fill the scope in, because it was rejected, would need quotes or is long.
+fn scope_of_new_job(record: &Record) -> Option<Vec<String>> {
+    let known = record.job.scope.as_object().into_iter().flatten().map(|(name, value)| match value {
+        Value::String(text) => format!("{name}={text}"),
+        other => format!("{name}={other}"),
+    });
+    let pairs: Vec<_> = known.chain(record.missing_parameter().map(|name| format!("{name}=VALUE"))).collect();
+    let was_rejected = record.rejection_code().is_some_and(|code| code.starts_with("scope_"));
+    (!was_rejected && pairs.len() <= 4 && pairs.iter().all(|pair| is_one_word(pair))).then_some(pairs)
 }
 
 /// True if a shell passes the text on unchanged, and the command takes it for no option.

@@ -1,123 +1,105 @@
-//! What the plans of a retry and a give-up say about a job, as advice.
+//! Asks the planner what each verb would do with a delivery. No step is offered whose plan is refused.
 
+use uuid::Uuid;
 use waybill_rules::job::status::Status;
 use waybill_rules::verbs::{self, Arrival, Delivery, Obstacle, Plan, Refusal, Statements};
 use waybill_store::Pool;
 
-use super::{Advice, is_retry};
-use crate::action::{Action, JobRef, Outcome};
+use crate::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::explain::{Reach, Record};
-use crate::standing::ACCEPTED_THEN_REFUSED;
-use crate::verbs::wording;
-use crate::{command_line, rows};
+use crate::jobs::{self, give_up};
+use crate::rows;
 
-const ALL_DUPLICATES: &str = "The partner calls this a duplicate, so ask whether they have processed it before. If they \
-    have, give it up and write off its rows. Retry only if they have not.";
-const SOME_DUPLICATES: &str = "The partner calls some of the refused rows duplicates, so ask whether they have processed \
-    those before, and give up any that they have. Correct the other rows in your database, then retry only those.";
-
-pub(super) struct Plans {
-    facts: Delivery,
-    retry: Result<Plan, Obstacle>,
-    /// The job's set, if other files of it have refused rows too. Those can only be given up together.
-    whole_set: Option<JobRef>,
-    /// Gives up the job, or that set.
-    pub give_up: Action,
-    /// The status of the set's last file, if giving up would end the set.
-    last_file: Option<Status>,
+/// A job's record with the plans of the verbs. `offers` and `recommendation` turn them into steps.
+pub(super) struct Plans<'a> {
+    pub record: &'a Record,
+    pub facts: Delivery,
+    pub retry: Result<Plan, Obstacle>,
+    /// `None` if there is no reason to give the delivery up.
+    pub give_up: Option<Result<Action, Obstacle>>,
+    pub can_copy: bool,
 }
 
-impl Plans {
-    pub async fn read(pool: &Pool, record: &Record) -> Result<Self, OperationError> {
-        let (job, set) = (JobRef::from(&record.job), record.conditions.set.as_ref());
+impl<'a> Plans<'a> {
+    pub async fn read(pool: &Pool, record: &'a Record) -> Result<Self, OperationError> {
         let facts = record.facts(pool, Reach::Advice).await?;
         let mut retry = verbs::retry(&facts, Statements::PREPARED).map_err(|refused| refused.why);
         if let Ok(plan) = &mut retry {
             rows::count_refusals_in(pool, plan).await?;
         }
-        let needs_whole_set = facts.has_refused_siblings && facts.named.arrival == Arrival::Delivered;
-        let whole_set = set.filter(|_| needs_whole_set).map(|set| JobRef { id: set.job, ..job });
-        let ended = whole_set.unwrap_or(job);
-        let last = set.and_then(|set| set.files.last()).filter(|last| whole_set.is_some() || last.job == ended.id);
-        let give_up = Action::GiveUp { job: ended, has_rows: facts.named.has_ledger || whole_set.is_some() };
-        Ok(Self { facts, retry, whole_set, give_up, last_file: last.map(|last| last.status) })
-    }
-
-    pub fn command_for_whole_set(&self) -> Option<String> {
-        self.whole_set?;
-        Some(command_line::command(&self.give_up).replace(command_line::ANY_ROWS_DECISION, "written-off"))
-    }
-
-    /// The advice for a file that cannot be given up while other files of its set have refused rows.
-    pub fn for_refusals_in_set(&self) -> Option<Advice> {
-        let set = self.whole_set?;
-        Some(if self.facts.is_retired {
-            (wording::obstacle(Obstacle::Retired).to_owned(), Some(self.give_up.clone()))
-        } else {
-            let advice = "The partner has refused rows in other files of this set. Correct their data, and retry the \
-                 set. After that, this file can be given up.";
-            (advice.to_owned(), Some(Action::Retry(set)))
-        })
-    }
-
-    /// The advice for a set or a run, if one retry covers what is wrong with its files.
-    pub fn for_files_beneath(&self, record: &Record) -> Option<Advice> {
-        let plan = self.retry.as_ref().ok()?;
-        let is_read_differently = record.standing().is_some_and(|one| one.answer_with_differences.is_some());
-        let advice = if plan.once_accepted.is_empty() {
-            "Fix the cause, then retry the delivery. That sends what was refused or not delivered in any of its \
-             files, and nothing else."
-        } else {
-            ACCEPTED_THEN_REFUSED
-        };
-        let applies = (self.facts.is_run || !self.facts.refused().is_empty()) && !is_read_differently;
-        applies.then(|| (advice.to_owned(), Some(Action::Retry((&record.job).into()))))
-    }
-
-    /// The advice if a retry would send nothing.
-    pub fn for_obstacle(&self, job: JobRef) -> Option<Advice> {
-        let why = *self.retry.as_ref().err()?;
-        let is_refused_whole = self.facts.named.refusal == Some(Refusal::WholeFile);
-        let action = match why {
-            Obstacle::NameUsed if is_refused_whole => {
-                Some(Action::Correct { job, attempt: None, to: Outcome::NotDelivered, is_refused: true })
-            }
-            Obstacle::Retired | Obstacle::NameUsed => Some(self.give_up.clone()),
-            _ => None,
-        };
-        let advice = match why {
-            Obstacle::Delivered => {
-                "The refused rows cannot be retried safely. Ask the partner which rows are missing, resend those by \
-                 key, and give up this job once they are delivered."
-            }
-            _ => wording::obstacle(why),
-        };
-        Some((advice.to_owned(), action))
-    }
-
-    /// What to advise in place of an action whose plan has a warning.
-    pub fn warning_against(&self, action: &Action) -> Option<Advice> {
-        if is_retry(action) {
-            let plan = self.retry.as_ref().ok().filter(|plan| plan.duplicates > 0)?;
-            let advice = if plan.duplicates >= plan.sent.count { ALL_DUPLICATES } else { SOME_DUPLICATES };
-            return Some((advice.to_owned(), None));
+        let is_stored = record.conditions.kept.as_ref().is_some_and(|kept| !kept.content.removed);
+        let may_copy = (is_stored && record.job.status == Status::Completed) || record.is_resend_without_name();
+        let can_copy = may_copy && verbs::copy(&facts, jobs::copying(pool, record, true).await?).is_ok();
+        let mut plans = Self { record, facts, retry, give_up: None, can_copy };
+        if record.may_be_given_up() || plans.has_trouble_beneath() {
+            plans.give_up = Some(Box::pin(plans.plan_give_up(pool)).await?);
         }
-        let set = self.whole_set.filter(|_| self.bars(action))?;
-        Some(if self.last_file == Some(Status::OutcomeUnknown) {
-            ("First settle whether the last file of its set has arrived.".to_owned(), Some(Action::Explain(set)))
-        } else {
-            let advice = "Rows were refused in several files of this incomplete set. To send them again, resume the \
-                 partner and retry each file. To write them off with its unsent rows, give up the whole set.";
-            (advice.to_owned(), None)
-        })
+        Ok(plans)
     }
 
-    /// True if the action gives up a set too early. That is not possible while its last file may have arrived, and
-    /// refused rows are no reason for it while the rest of the set may still follow.
-    pub fn bars(&self, action: &Action) -> bool {
-        let is_early =
-            |last: Status| last == Status::OutcomeUnknown || (self.whole_set.is_some() && !last.is_terminal());
-        *action == self.give_up && self.last_file.is_some_and(is_early)
+    pub fn job(&self) -> JobRef {
+        (&self.record.job).into()
+    }
+
+    /// True of a set or run in whose files something is refused or not delivered.
+    pub fn has_trouble_beneath(&self) -> bool {
+        self.record.has_files_beneath() && (self.facts.has_troubled_pieces || !self.facts.refused().is_empty())
+    }
+
+    /// The job's set, if other files of it have refused rows too. Those can only be given up together.
+    pub fn whole_set(&self) -> Option<JobRef> {
+        let has_shared_problem = self.facts.has_refused_siblings && self.facts.named.arrival == Arrival::Delivered;
+        let set = self.record.conditions.set.as_ref().filter(|_| has_shared_problem)?;
+        Some(JobRef { id: set.job, ..self.job() })
+    }
+
+    /// The action that ends a delivery which is no longer needed.
+    pub fn way_out(&self) -> Option<Action> {
+        let record = self.record;
+        let is_open = record.needs_person()
+            || record.waits_for_decision()
+            || (record.was_not_approved() && record.has_undecided_rows())
+            || self.has_trouble_beneath();
+        self.give_up.clone()?.ok().filter(|_| is_open)
+    }
+
+    /// Plans a give-up of the job that the command would be about.
+    async fn plan_give_up(&self, pool: &Pool) -> Result<Result<Action, Obstacle>, OperationError> {
+        let (record, whole_set) = (self.record, self.whole_set());
+        let last = record.conditions.set.as_ref().and_then(|set| set.files.last()).filter(|_| whole_set.is_some());
+        let may_close_problem = record.is_only_a_problem() && record.refusal() != Some(Refusal::SomeRows);
+        let subject = match last {
+            // Refused rows are no reason to end a set while the rest of it may still follow.
+            Some(last) if !last.status.is_terminal() => return Ok(Err(Obstacle::RefusedSiblings)),
+            Some(last) => Some(jobs::record(pool, JobRef { id: last.job, ..self.job() }).await?),
+            None => give_up::other_subject(pool, record, may_close_problem).await?,
+        };
+        let job = whole_set.unwrap_or(self.job());
+        Ok(match subject {
+            Some(other) => give_up::action(job, &Box::pin(other.facts(pool, Reach::Advice)).await?),
+            None => give_up::action(job, &self.facts),
+        })
+    }
+}
+
+/// What the verbs would do with a single row of a job.
+pub(crate) struct RowPlans {
+    pub retry: Result<Plan, Obstacle>,
+    pub can_write_off: bool,
+}
+
+impl RowPlans {
+    /// `None` if the job no longer exists.
+    pub async fn read(pool: &Pool, job: Uuid, row: Uuid) -> Result<Option<Self>, OperationError> {
+        let Some(job) = waybill_store::find_job(pool, job).await? else { return Ok(None) };
+        let record = Record::read_alone(pool, job).await?;
+        let (facts, _) = Box::pin(record.facts_of_rows(pool, Reach::OwnFiles, Some(&[row]))).await?;
+        let mut retry = verbs::retry_rows(&facts);
+        if let Ok(plan) = &mut retry {
+            rows::count_refusals_in(pool, plan).await?;
+        }
+        let is_blocked = facts.named.ending.is_in_recovery_mode;
+        Ok(Some(Self { retry, can_write_off: !(is_blocked || verbs::write_off_rows(&facts).steps.is_empty()) }))
     }
 }

@@ -1,7 +1,7 @@
 //! What the ledger adds to the explanation of a job whose query has a `row_key`: which rows it took, and what became of
 //! them.
 
-pub(super) mod owed;
+mod owed;
 mod twice;
 
 use std::collections::HashMap;
@@ -19,9 +19,6 @@ use waybill_store::{Pool, StoreError};
 pub use self::owed::owed_by_delivery;
 pub use self::twice::arrived_twice;
 use super::Record;
-use super::delivery;
-use super::step::Step;
-use crate::action::Action;
 use crate::words::{counted, grouped, quoted};
 
 /// The most characters of a delivery key.
@@ -173,7 +170,7 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
 }
 
 /// The delivery that has made up for this job. `None` if that is not proven for each of its queries.
-fn later_delivery(record: &Record) -> Option<&LaterDelivery> {
+pub(super) fn later_delivery(record: &Record) -> Option<&LaterDelivery> {
     let rows = record.rows.as_ref().filter(|rows| rows.fate == FateOfRows::Returned && !rows.depends_on_period)?;
     let is_made_up_for = record.withholds_rows()
         && record.state_with_rows() == Some(FileState::RowsSettled)
@@ -194,25 +191,4 @@ pub(super) fn delivery_after_broken_build(record: &Record) -> Option<&LaterDeliv
         && !rows.owed.is_known
         && rows.queries.iter().all(|one| one.send != SendRule::All && one.followed_by.is_some());
     rows.queries.first()?.followed_by.as_ref().filter(|_| is_followed)
-}
-
-/// A new job cannot repeat the rows of this one, and a replacement may have other rows.
-pub(super) fn adjust_steps(record: &Record, steps: &mut Vec<Step>) {
-    if !record.withholds_rows() {
-        return;
-    }
-    steps.splice(0..0, owed::step_to_send_rows_again(record));
-    if record.can_resend_rows() && !steps.iter().any(|step| matches!(step.action, Some(Action::Resend(_)))) {
-        let instruction = "If the partner has lost the file, resend its rows with today's values, because the file \
-             itself is not kept. If they have already processed it, they get the rows twice.";
-        steps.push(Step::new(Action::ResendRows((&record.job).into()), instruction));
-    }
-    let have_gone = later_delivery(record).is_some() && record.conditions.set.is_none();
-    for step in steps {
-        step.instruction =
-            step.instruction.replace(delivery::NOT_TWICE, "Do not send its rows outside Waybill meanwhile.");
-        if have_gone && matches!(step.action, Some(Action::Replace { .. })) {
-            step.instruction += " The file is rebuilt with the rows that are due at that time.";
-        }
-    }
 }

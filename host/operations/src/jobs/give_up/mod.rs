@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use waybill_rules::file_set::FileSet;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
-use waybill_rules::verbs::{self, Closing, Delivery, GiveUp, Obstacle, RowsDecision, Step};
+use waybill_rules::verbs::{self, Closing, Delivery, Effect, GiveUp, Obstacle, RowsDecision, Step};
 use waybill_store::owed::problems;
 use waybill_store::{self as store, Pool};
 
@@ -35,6 +35,26 @@ pub struct GivenUp {
     pub rows: u64,
 }
 
+/// The action that gives up the delivery with these facts, with each decision about its rows that the planner accepts.
+pub(crate) fn action(job: JobRef, facts: &Delivery) -> Result<Action, Obstacle> {
+    use RowsDecision::{AllOwed, Held, Owed, WrittenOff};
+    let plan = |rows| verbs::give_up(facts, GiveUp { rows, is_confirmed: true, ..GiveUp::default() });
+    // The planner takes `AllOwed` for `Owed` if no row is unconfirmed.
+    let is_possible = |decision: &RowsDecision| {
+        let mut closings =
+            plan(Some(*decision)).into_iter().flat_map(|plan| plan.steps).filter_map(|step| step.closing);
+        closings.any(|closing| *decision != AllOwed || closing.decision == Some(AllOwed))
+    };
+    let has_ledger = facts.files().any(|file| file.has_ledger);
+    let choices: Vec<_> = [Owed, AllOwed, Held, WrittenOff].into_iter().filter(is_possible).collect();
+    match plan(None) {
+        Ok(plan) if plan.has(Effect::CloseProblem) => Ok(Action::Dismiss(job)),
+        Ok(_) if !has_ledger => Ok(Action::GiveUp { job, has_rows: false, choices: Vec::new() }),
+        Err(why) if choices.is_empty() => Err(why),
+        Ok(_) | Err(_) => Ok(Action::GiveUp { job, has_rows: !choices.is_empty(), choices }),
+    }
+}
+
 /// Why it is refused to dismiss this job or to unblock the jobs behind it, if that would send or drop rows without a
 /// decision.
 pub async fn undecided_rows(pool: &Pool, job: &Job) -> Result<Option<Message>, OperationError> {
@@ -51,25 +71,38 @@ pub async fn undecided_rows(pool: &Pool, job: &Job) -> Result<Option<Message>, O
         return explained(Obstacle::RefusedSiblings);
     }
     Ok((found.has_undecided_rows() || facts.is_about_refusals()).then(|| {
-        let action = Action::GiveUp { job: job.into(), has_rows: true };
-        text::question(&found, &facts).text(" Decide with: ").action(action)
+        let question = text::question(&found, &facts);
+        match action(job.into(), &facts) {
+            Ok(action) => question.text(" Decide with: ").action(action),
+            Err(_) => question.see(Action::Explain(job.into())),
+        }
     }))
 }
 
 /// The record of the job that giving up `named` is about: the one that its delivery's state comes from or, for a file of
 /// an incomplete set, the job of the set. With `may_close_problem`, a job that has only a problem of its own stays the subject.
 pub async fn subject(pool: &Pool, named: Record, may_close_problem: bool) -> Result<Record, OperationError> {
+    Ok(Box::pin(other_subject(pool, &named, may_close_problem)).await?.unwrap_or(named))
+}
+
+/// Like [`subject`], but `None` if that is `named` itself.
+pub(crate) async fn other_subject(
+    pool: &Pool,
+    named: &Record,
+    may_close_problem: bool,
+) -> Result<Option<Record>, OperationError> {
     let read = async |id| record(pool, JobRef { tenant: named.job.tenant, id }).await;
     // Among jobs that have all ended without a delivery, the latest one has the delivery's problem.
     let has_ended = named.recorded_state().has_ended_undelivered() && named.conditions.refusal().is_some();
     let deciding = named.family.jobs().first().filter(|_| has_ended).map_or(named.delivery().job, |latest| latest.id);
     let is_subject = deciding == named.job.id || (may_close_problem && named.is_only_a_problem());
-    let found = if is_subject { named } else { read(deciding).await? };
+    let other = if is_subject { None } else { Some(read(deciding).await?) };
+    let found = other.as_ref().unwrap_or(named);
     let is_own_decision = explain::awaits_approval(&found.job, &found.conditions) || !found.stops_its_set();
     let set = found.conditions.set.as_ref().filter(|set| set.is_member() && !is_own_decision);
     match set.and_then(|set| set.files.last()) {
-        Some(last) => record(pool, JobRef { tenant: found.job.tenant, id: last.job }).await,
-        None => Ok(Box::pin(disputed_member(pool, &found)).await?.unwrap_or(found)),
+        Some(last) => read(last.job).await.map(Some),
+        None => Ok(Box::pin(disputed_member(pool, found)).await?.or(other)),
     }
 }
 
