@@ -4,9 +4,11 @@ import http.client
 import json
 import os
 import re
+import subprocess
 import time
 import uuid
-from contextlib import ExitStack, closing
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager
 from datetime import datetime, timedelta
 from functools import partial
 from pathlib import Path
@@ -36,6 +38,14 @@ SELECT concat_ws(' ', (SELECT count(*) FROM export_jobs), (SELECT count(*) FROM 
                  (SELECT max(ended_at) FROM row_balances), (SELECT max(in_force_since) FROM destination_versions))
 WHERE NOT EXISTS (SELECT FROM export_jobs WHERE status IN ('Running', 'Delivering'))
   AND NOT EXISTS (SELECT FROM answer_folders WHERE expires_at > now())
+"""
+# Prepares a new database for the rows of another, whose clock is `offset` ahead.
+EMPTY = """
+SET session_replication_role = replica;
+DO $$ BEGIN
+    PERFORM setval('information_schema.milliseconds_ahead', {offset});
+    EXECUTE (SELECT 'TRUNCATE ' || string_agg(quote_ident(tablename), ', ') FROM pg_tables WHERE schemaname = 'public');
+END $$
 """
 
 
@@ -105,12 +115,15 @@ class Installation:
         access = [f"WAYBILL_SERVER=http://{self.address}", f"WAYBILL_TOKEN={self.tokens[person]}"]
         return run("env", "-u", "WAYBILL_DATABASE_URL", "-u", "WAYBILL_CONFIG", *access, WAYBILL, *words)
 
+    def progress(self) -> str | None:
+        return self.sql(PROGRESS)
+
     def wait_until_idle(self, seconds: float = 1.5) -> None:
         """Waits until the host has done nothing for this long. Its duties run each second."""
 
         def has_rested() -> bool:
             nonlocal last, since
-            if (progress := self.sql(PROGRESS)) is None or progress != last:
+            if (progress := self.progress()) is None or progress != last:
                 last, since = progress, time.monotonic()
             return time.monotonic() - since > seconds
 
@@ -119,6 +132,23 @@ class Installation:
 
     def back_up(self) -> None:
         run("pg_dump", "--clean", "--exclude-schema", "source", "--file", "backup.sql", self.url)
+
+    @contextmanager
+    def copy(self) -> Iterator[Callable[..., Any]]:
+        """Copies the database, and gives a function that runs a command there. It returns the JSON with the exit code."""
+
+        def run_there(*words: str) -> Any:
+            environment = os.environ | {"WAYBILL_DATABASE_URL": url}
+            ended = subprocess.run([WAYBILL, *words, "--json"], env=environment, capture_output=True, check=False)
+            return json.loads(ended.stdout or ended.stderr) | {"exit_code": ended.returncode}
+
+        url, name = f"{self.url}_copy", self.url.rsplit("/", 1)[1] + "_copy"
+        offset = self.sql("SELECT last_value FROM information_schema.milliseconds_ahead")
+        self.sql(f"CREATE DATABASE {name} TEMPLATE migrated")
+        rows = run("pg_dump", "--data-only", "--exclude-schema", "source", self.url)
+        run("psql", "-q1", "-v", "ON_ERROR_STOP=1", url, "-c", EMPTY.format(offset=offset), "-f", "-", feed=rows)
+        yield run_there
+        self.sql(f"DROP DATABASE {name} WITH (FORCE)")
 
     def restore(self) -> None:
         """Takes the first steps of the guide to restores."""

@@ -1,12 +1,14 @@
 """The life of one installation: weeks with faults and the way back to green, or a healthy year."""
 
 import time
+from collections.abc import Callable
 from datetime import timedelta
 from random import Random
 from typing import Any
 
 import events
 import judge
+import offers
 import people
 from bundle import SHAPES, Bundle, is_healthy
 from destination import Broken
@@ -26,6 +28,8 @@ SECONDS_TO_NOTICE = 30
 class Life:
     def __init__(self, waybill: Installation, seed: int) -> None:
         self.waybill, self.random, self.today = waybill, Random(seed), 0
+        # The offers have their own draws, so that they do not change what happens in a seed's life.
+        self.choices = Random(f"{seed} offers")
         self.months: set[str] = set()
         self.is_healthy = is_healthy(seed)
         self.bundles = [Bundle(shape, self.random, waybill.url, seed) for shape in SHAPES]
@@ -114,6 +118,19 @@ class Life:
                     "/v1/jobs", destination=partner.destination, delivery_key=f"{partner.bundle.name}{self.today}"
                 )
         self.compare()
+        self.check_at_rest(lambda: [offers.check_states(self.waybill, tenant) for tenant in TENANTS])
+        self.check_at_rest(lambda: offers.try_offers(self.waybill, self.partners, self.choices))
+
+    def check_at_rest(self, check: Callable[[], object]) -> None:
+        """Repeats a failed check once if the host has changed something between its requests."""
+        progress = self.waybill.progress()
+        try:
+            check()
+        except Broken:
+            self.waybill.wait_until_idle()
+            if self.waybill.progress() == progress:
+                raise
+            check()
 
     def operate(self, partners: list[Partner]) -> None:
         if [partner for partner in partners if people.follow_advice(partner)]:

@@ -19,11 +19,11 @@ ASKED_BY_REFUSALS = {
 
 @contextmanager
 def unless_rows_wait(partner: Partner) -> Iterator[None]:
-    """Nothing can be decided while the ledger waits, as after a restore. That wait is an item of its own."""
+    """Nothing can be decided while the ledger waits, or while hosts refuse the bundle. Each is an item of its own."""
     try:
         yield
     except Refused as refusal:
-        if refusal.code != "RowsWait":
+        if refusal.code != "RowsWait" and not (refusal.code == "Refused" and "Fix the bundle" in str(refusal)):
             raise
         partner.log(str(refusal))
 
@@ -127,8 +127,11 @@ def follow_explanation(partner: Partner, job: str) -> None:
     may_give_up = action.get("kind") in ("approve", "replace", "retry", "release_rows", "release_refused_rows")
     if may_give_up and story.get("way_out") and partner.has_faults and partner.random.random() < 0.3:
         give_up(partner, story["way_out"]["job"])
+    elif action.get("kind") == "confirm_ledger":
+        complete_ledger(partner)
     elif request := advised.get("request"):
-        send(partner, request, action.get("job", job), (story.get("keyed_rows") or {}).get("owed", {}).get("state"))
+        state = (story.get("keyed_rows") or {}).get("owed", {}).get("state")
+        send(partner, request, action.get("job", job), state, action.get("choices", []))
     elif action.get("kind") == "approve":
         partner.post(f"/v1/jobs/{action['job']}/approvals", "approver", checksum=action.get("checksum"), reason=REASON)
     elif action.get("kind") == "list_owed_rows":
@@ -144,12 +147,14 @@ def follow_explanation(partner: Partner, job: str) -> None:
             partner.log(partner.post("row-releases", keys=keys(wanted), reason=REASON)["sentence"])
 
 
-def send(partner: Partner, request: Any, job: str, state: str | None) -> None:
+def send(partner: Partner, request: Any, job: str, state: str | None, choices: list[str]) -> None:
     """Sends a recommended request as it is, with the fields that it leaves to the person."""
     known = {"reason": REASON, "evidence": "a call", "answer": "yes"}
     # The rows of a broken set can go into the next delivery. Others are given up only if they cannot be sent.
     can_follow = state == "failed" and not partner.is_retired
     known["rows"] = "owed" if can_follow else "written_off"
+    if choices and known["rows"] not in choices:
+        known["rows"] = choices[0]
     name = partner.get(f"/v1/jobs/{job}").get("file")
     if request["body"].get("outcome") == "completed" and not (partner.folder / name).exists():
         request["body"]["outcome"] = "not_delivered"

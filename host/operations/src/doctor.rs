@@ -26,8 +26,8 @@ use waybill_store::owed::findings::Snoozed;
 use waybill_store::owed::problems::{self, Problems};
 use waybill_store::rows::owed::{self, RowNote};
 
-pub use self::diagnosis::{AcknowledgedFinding, Diagnosis};
-use self::diagnosis::{check, check_at};
+use self::diagnosis::check;
+pub use self::diagnosis::{AcknowledgedFinding, Diagnosis, Finding};
 use self::schedules::SchedulesAndVersions;
 pub use self::storage::DATABASE_DISK_ADVICE;
 use crate::error::OperationError;
@@ -119,6 +119,7 @@ impl Examination {
             // Problems were limited when they were read.
             if one.check.treatment().source != Source::Problem {
                 one.findings.truncate(MOST_FILES.into());
+                one.items.truncate(MOST_FILES.into());
                 one.acknowledged.truncate(MOST_FILES.into());
             }
             if all > one.findings.len() {
@@ -144,11 +145,13 @@ impl Examination {
     }
 
     fn of_jobs(&self) -> Vec<Diagnosis> {
-        let each = |find: &dyn Fn(&DestinationHealth) -> Option<String>| -> Vec<(Uuid, String)> {
+        let each = |find: &dyn Fn(&DestinationHealth) -> Option<String>| -> Vec<Finding> {
             self.health
                 .destinations
                 .iter()
-                .filter_map(|one| Some((one.id, format!("{} of {}: {}", one.name, one.tenant, find(one)?))))
+                .filter_map(|one| {
+                    Some(Finding::measured(&format!("{} of {}", one.name, one.tenant), &find(one)?).at([one.id], ""))
+                })
                 .collect()
         };
         let blocked = self.concerns.iter().filter(|one| one.kind == AttentionKind::NeedsAttention);
@@ -157,12 +160,12 @@ impl Examination {
             self.hosts.iter().any(|host| host.runs(HostRole::Worker) && host.serves.contains(&one.id))
         };
         vec![
-            check_at(
+            check(
                 AttentionKind::UnknownOutcomes,
                 each(&|one| some(one.unknown, "waiting")),
                 kinds::advice(&AttentionKind::UnknownOutcomes),
             ),
-            check_at(
+            check(
                 AttentionKind::NeedsAttention,
                 each(&|one| {
                     let why = blocked.get(&one.id)?.unwrap_or("no cause is recorded");
@@ -174,29 +177,26 @@ impl Examination {
                 }),
                 kinds::advice(&AttentionKind::NeedsAttention),
             ),
-            check_at(
+            check(
                 AttentionKind::Unserved,
                 each(&|one| some(one.queued, "queued").filter(|_| one.enabled && !is_served(one))),
                 "No running worker has loaded the bundle for these destinations. See `waybill partner list` and \
                  `waybill host list`.",
             ),
-            check_at(
+            check(
                 AttentionKind::OldestQueued,
                 each(&|one| {
                     (one.enabled
                         && one.oldest_queued_seconds > QUEUED_TOO_LONG_SECONDS
                         && (one.paused || !one.has_windows))
                         .then(|| {
-                            // A finding's identity ignores what follows its last colon, so the reason must not contain
-                            // one.
-                            let why = self.long_waits.get(&one.id).map(|(_, wait)| wait.sentence.replace(": ", ", "));
-                            let why = why.map(|why| format!(". {why}"));
+                            let why = self.long_waits.get(&one.id).map(|(_, wait)| format!(". {}", wait.sentence));
                             format!("{} minutes{}", one.oldest_queued_seconds / 60, why.unwrap_or_default())
                         })
                 }),
                 "A job has been due for over an hour. See `waybill job explain` for what it is waiting for.",
             ),
-            check_at(
+            check(
                 AttentionKind::SweptOften,
                 each(&|one| some(one.swept_often, "queued")),
                 "Workers were notified of these jobs three times, but none received the notification. Check the \
@@ -209,11 +209,12 @@ impl Examination {
         let finding = |one: &ShortCounter| {
             let period = one.counting.reset.map_or_default(|reset| format!(" this {}", reset.period()));
             let left = counted(one.remaining.unsigned_abs(), "number");
-            format!("{} of {}: {left} left{period}, up to {}", one.destination_name, one.tenant, one.limit)
+            let name = format!("{} of {}", one.destination_name, one.tenant);
+            Finding::measured(&name, &format!("{left} left{period}, up to {}", one.limit)).at([one.destination], "")
         };
-        vec![check_at(
+        vec![check(
             AttentionKind::SerialRunsOut,
-            self.short_counters.iter().map(|one| (one.destination, finding(one))),
+            self.short_counters.iter().map(finding),
             "When no serial number is left, the next job fails and blocks later ones. Agree with the partner on \
              more digits in `{serial:N}`, a higher `last`, or a counter that restarts, as in `serial = { first = \
              1, last = 999 }` or `{ first = 1, reset = \"daily\" }`. Then retry any failed job.",
@@ -250,7 +251,7 @@ impl Examination {
             ),
             check(
                 AttentionKind::Clock,
-                self.each_host(|host| {
+                self.measured_at_hosts(|host| {
                     Some(host.report.clock_ahead_seconds)
                         .filter(|ahead| ahead.abs() > CLOCK_TOLERANCE_SECONDS)
                         .map(|ahead| format!("its clock differs from the database's by {ahead:+.0} s"))
@@ -260,7 +261,7 @@ impl Examination {
             ),
             check(
                 AttentionKind::Disk,
-                self.each_host(|host| {
+                self.measured_at_hosts(|host| {
                     host.report.free_mib.filter(|free| *free < LEAST_FREE_MIB).map(|free| format!("{free} MiB free"))
                 }),
                 "Free up space in the data directory. Files are built there, so jobs wait while it is full.",
@@ -329,16 +330,21 @@ impl Examination {
     }
 
     fn of_bundles(&self) -> Diagnosis {
-        let mut diagnosis = check(
+        // A bundle may concern any number of destinations, so they are no part of the subject.
+        let finding = |why: &String| {
+            let unchanged = self.hosts.iter().filter_map(|host| host.report.refused_destinations.get(why));
+            Finding { destinations: unchanged.flatten().copied().collect(), ..why.clone().into() }
+        };
+        check(
             AttentionKind::Bundles,
-            self.hosts.iter().flat_map(|host| host.report.refused_bundles.clone()),
+            self.hosts.iter().flat_map(|host| &host.report.refused_bundles).map(finding),
             "Fix what the finding names. Until then, hosts keep delivering with the version that they had loaded, \
              unless a finding says that jobs wait. For each host's refusals, see `waybill host list`.",
-        );
-        for (why, unchanged) in self.hosts.iter().flat_map(|host| &host.report.refused_destinations) {
-            diagnosis.destinations.entry(why.clone()).or_default().extend(unchanged);
-        }
-        diagnosis
+        )
+    }
+
+    fn measured_at_hosts(&self, find: impl Fn(&Host) -> Option<String>) -> Vec<Finding> {
+        self.hosts.iter().filter_map(|host| Some(Finding::measured(&host.id, &find(host)?))).collect()
     }
 
     fn each_host(&self, find: impl Fn(&Host) -> Option<String>) -> Vec<String> {

@@ -3,6 +3,8 @@
 //! Databases and journals of earlier releases have these messages without a code, so **no phrase here may change**. The writer
 //! and the reader of a message both take its phrase from here. A new decision needs a type or a code instead.
 
+use crate::attention::AttentionKind;
+
 /// Followed by `(KIND): "MESSAGE"`. It introduces a plugin's own text, which may quote a row.
 pub const PLUGIN_FAILED: &str = "the plugin failed";
 /// Introduces the message of a plugin's crash, which may quote a row.
@@ -115,4 +117,13 @@ pub fn split_remark_on_amounts(reason: &str) -> (&str, Option<&str>) {
     let Some((theirs, ours)) = start.and_then(|start| reason.split_at_checked(start)) else { return (reason, None) };
     let ours = ours.trim_start_matches('(');
     (theirs.trim_end(), Some(ours.strip_suffix(')').unwrap_or(ours)))
+}
+
+/// The subjects under which releases up to 0.5.0 may have stored the snooze of a finding with this wording.
+pub fn subjects_of_old_snooze<'a>(check: &AttentionKind, wording: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
+    use AttentionKind::{AnswerNeedsPerson, RowsHeld, RowsQuestion, SmallExport};
+    // Version 0.5.0 worded some findings of these checks without the cause at their end.
+    let lacked_cause = matches!(check, AnswerNeedsPerson | SmallExport | RowsHeld | RowsQuestion);
+    let shorter = wording.rmatch_indices(": ").filter(move |_| lacked_cause).filter_map(|(end, _)| wording.get(..end));
+    std::iter::once(wording).chain(shorter)
 }

@@ -29,7 +29,8 @@ pub async fn around(pool: &Pool, destination: Uuid) -> Result<Vec<Waiting>, Stor
         Waiting,
         r#"-- store::shared_waits
            SELECT id AS "destination!", tenant_id AS "tenant!", name AS "name!", enabled AS "is_enabled!",
-                  (SELECT count(*) FROM export_jobs WHERE destination_id = one.id AND status = 'Queued') AS "queued_jobs!",
+                  (SELECT count(*) FROM export_jobs WHERE destination_id = one.id AND status = 'Queued'
+                     AND coalesce(not_before <= statement_timestamp(), true)) AS "queued_jobs!",
                   refused.is_at_source AS "refusal_at_source?", asked.other IS NOT NULL AS "has_same_question!"
            FROM destinations AS one
            LEFT JOIN destinations_with_same_refusal($1) AS refused ON refused.other = id

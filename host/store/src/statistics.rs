@@ -1,7 +1,6 @@
 //! Counts a tenant's jobs for each interval of time.
 //!
-//! Completed jobs are numerous, so they are counted from an index without reading their rows, and the percentiles of
-//! their durations come from a sample.
+//! Completed jobs are numerous, so the percentiles of their durations come from a sample.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use time::OffsetDateTime;
 use uuid::Uuid;
+use waybill_rules::status::delivery::DeliveryStatus;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -22,6 +22,9 @@ pub const MOST_DESTINATIONS: u8 = 50;
 pub struct Statistics {
     /// The jobs that are not settled, by state, however old they are.
     pub open: BTreeMap<String, u32>,
+    /// The jobs that a list shows as neither delivered nor closed, by that state. Refused ones count as disputed.
+    #[serde(default)]
+    pub open_states: BTreeMap<DeliveryStatus, u32>,
     pub oldest_queued: Option<OldestQueued>,
     /// The last one contains the present time.
     pub intervals: Vec<Interval>,
@@ -63,15 +66,12 @@ pub struct Interval {
     pub start: Timestamp,
     /// The number of jobs in each present state.
     pub jobs: BTreeMap<String, u32>,
+    /// The same by the state that a list shows, where a set or a run is one job. Refused ones count as disputed.
+    #[serde(default)]
+    pub states: BTreeMap<DeliveryStatus, u32>,
     /// The median time from due to published, for the completed jobs among the interval's last 200.
     pub median_seconds: Option<f64>,
     pub p95_seconds: Option<f64>,
-}
-
-impl Interval {
-    pub fn count(&self, state: &str) -> u32 {
-        self.jobs.get(state).copied().unwrap_or(0)
-    }
 }
 
 /// `bounds` has the start of each interval, and then the end of the last.

@@ -15,11 +15,31 @@ WITH timed AS NOT MATERIALIZED (
            greatest(extract(epoch FROM max(publish_intended_at - due_at)), 0) AS delay
     FROM timed WHERE created_at >= ($2::timestamptz[])[1] AND created_at < $2[cardinality($2)] AND status = 'Completed' AND publish_intended_at IS NOT NULL
     GROUP BY 1, 2
+), listed AS NOT MATERIALIZED (
+    -- The jobs that a list has, with the state that it shows. The common cases need no call.
+    SELECT id, created_at, status, CASE
+        WHEN implied.state = 'delivered' THEN 'delivered'
+        WHEN implied.state = 'waiting'
+            AND id NOT IN (SELECT job_id FROM waiting_for_people WHERE kind IN ('approval', 'small_export')) THEN 'waiting'
+        ELSE listed_status(id)
+    END AS state
+    FROM export_jobs, implied_state(id, tenant_id, delivery_key, status, completed_by_pieces) AS implied
+    WHERE tenant_id = $1 AND member_of IS NULL AND piece_of IS NULL
+), by_state AS MATERIALIZED (
+    SELECT width_bucket(created_at, $2::timestamptz[]) AS place, state, count(*)
+    FROM listed WHERE created_at >= $2[1] AND created_at < $2[cardinality($2)]
+    GROUP BY 1, 2
+), unfinished AS MATERIALIZED (
+    SELECT id, state FROM listed WHERE status = 'Queued'
+    UNION
+    SELECT id, state FROM listed WHERE id = ANY ((SELECT unusual_jobs($1, false))::uuid[])
 )
 SELECT jsonb_build_object(
     'open', (SELECT coalesce(jsonb_object_agg(status, count), '{}')
              FROM (SELECT status, count(*) FROM export_jobs
                    WHERE tenant_id = $1 AND status IN ('Queued', 'Running', 'Delivering', 'OutcomeUnknown') GROUP BY status) AS open),
+    'open_states', (SELECT coalesce(jsonb_object_agg(state, count), '{}')
+                    FROM (SELECT state, count(*) FROM unfinished WHERE state NOT IN ('delivered', 'closed') GROUP BY state) AS open),
     'oldest_queued', (
         SELECT jsonb_build_object('job', id, 'seconds', extract(epoch FROM greatest(clock_timestamp() - due_at, '0')))
         FROM timed WHERE status = 'Queued' AND coalesce(not_before <= clock_timestamp(), true)
@@ -32,8 +52,9 @@ SELECT jsonb_build_object(
         GROUP BY id, name ORDER BY max(delay) DESC, name),
     'intervals', ARRAY(
         SELECT jsonb_build_object('start', start, 'jobs', others.jobs || jsonb_build_object('Completed', total.count - others.sum),
+                                  'states', (SELECT coalesce(jsonb_object_agg(state, count), '{}') FROM by_state WHERE place = bounds.place),
                                   'median_seconds', took[1], 'p95_seconds', took[2])
-        FROM unnest($2[1:cardinality($2) - 1], $2[2:]) AS bounds (start, stop),
+        FROM unnest($2[1:cardinality($2) - 1], $2[2:]) WITH ORDINALITY AS bounds (start, stop, place),
         LATERAL (SELECT count(*) FROM export_jobs WHERE tenant_id = $1 AND created_at >= start AND created_at < stop) AS total,
         LATERAL (SELECT jsonb_object_agg(state, count) AS jobs, sum(count)
                  FROM unnest('{Queued,Running,Delivering,Canceled,Rejected,Stopped,Failed,OutcomeUnknown}'::text[]) AS state,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use serde_json::json;
 use waybill_rules::job::status::Status;
-use waybill_rules::status::delivery::FileState;
+use waybill_rules::status::delivery::{FileState, StatusFacts};
 use waybill_rules::status::file_facts::{Ending, FileFacts, Objection, Progress, RowFacts, Unsent};
 use waybill_rules::status::list_facts::{ListFacts, PieceFacts};
 use waybill_store::DeliveryOutcome;
@@ -68,6 +68,8 @@ async fn rust_and_sql_derive_the_same_state_from_all_facts() -> Result<()> {
     for state in FileState::ALL {
         let in_sql = acme.ask(&format!("state_needs_person('{}')", state.code())).await?;
         assert_eq!(in_sql, json!(state.needs_person()), "{state:?}");
+        let in_sql = acme.ask(&format!("status_of_state('{}')", state.code())).await?;
+        assert_eq!(in_sql, json!(StatusFacts::of(state).assess().status), "{state:?}");
     }
     Ok(())
 }
@@ -114,6 +116,7 @@ async fn listed(acme: &KeyedDestination, job: uuid::Uuid) -> Result<(FileState, 
         None => FileFacts::of_status(acme.status(job).await?).state(),
     };
     assert_eq!(in_list, facts.state());
+    assert_eq!(acme.about(job, "listed_status(id)").await?, json!(StatusFacts::of(in_list).assess().status));
     let implied = "(SELECT state FROM implied_state(id, tenant_id, delivery_key, status, completed_by_pieces))";
     Ok((facts.state(), !acme.about(job, implied).await?.is_null()))
 }

@@ -205,7 +205,7 @@ impl Decision {
     }
 
     fn recorded(self, outcome: &str, failure: Option<FailureReason>, remarks: &[String]) -> Done<Self> {
-        let state = words::state(if failure.is_some() { Status::Failed } else { Status::Completed }, failure);
+        let state = if failure.is_some() { "not delivered" } else { "delivered" };
         let sentence = format!("The job is now recorded as {state}, in your name.");
         Done::new(outcome, remarks.iter().fold(sentence, |text, remark| text + " " + remark), self)
     }

@@ -21,7 +21,7 @@ use crate::route::Route;
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ListJobs {
-    /// As in the console: `partner:acme state:unknown on:tuesday`, a key, or a file's name.
+    /// As in the console: `partner:acme is:failed on:tuesday`, a key, or a file's name.
     pub search: Option<String>,
     /// The time zone of days and times in the search; UTC by default.
     pub time_zone: Option<String>,

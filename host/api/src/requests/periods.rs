@@ -129,7 +129,8 @@ impl Operation for SendPeriod {
             }
         }
         let ids: Vec<_> = created.iter().map(Uuid::to_string).collect();
-        let sentence = format!("Each period has a job now: {}.", ids.join(", "));
+        let sentence =
+            format!("Created {}: {}.", waybill_operations::words::counted(ids.len() as u64, "job"), ids.join(", "));
         Ok(Done::new("Created", sentence, DecidedPeriods { periods: created.len(), jobs: created }))
     }
 }

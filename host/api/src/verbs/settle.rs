@@ -97,10 +97,10 @@ impl Operation for Settle {
             )
         });
         execution.lines.extend(owed);
+        execution.lines.extend(record.file_on_server().filter(|_| outcome == Outcome::NotDelivered));
         if let Some(step) = execution.steps().first() {
             let sentence = execution.note(step, done)?;
-            execution.lines.insert(0, sentence);
-            execution.has_heading = true;
+            execution.lines.splice(0..0, (!dry_run).then_some(sentence));
         }
         Ok(execution.finish())
     }

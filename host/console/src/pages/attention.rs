@@ -48,7 +48,7 @@ pub(super) async fn card(visit: &Visit<'_>, needs: &Attention) -> Result<Html> {
                 ul.inbox { @for item in more { (row(visit, item, None, None)) } }
             } }
             @if needs.problem_count as usize > needs.problems.len() {
-                p.faint { "In all, " (number(needs.problem_count.into())) " files need attention. " a href=(visit.search_link("state:failed,rejected")) { "List the failed jobs" } }
+                p.faint { "In all, " (number(needs.problem_count.into())) " files need attention. " a href=(visit.search_link("is:disputed,refused,failed,overdue,outcome-unknown,incomplete")) { "List their jobs" } }
             }
         }
     } })

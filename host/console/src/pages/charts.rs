@@ -1,8 +1,15 @@
 //! The charts: how many jobs are in each state, how long they take, and each partner's rows and delays.
 
+use std::collections::BTreeMap;
+
 use maud::{Html, html};
 use waybill_api::requests::overview::{Period, ShowStatistics};
+use waybill_operations::jobs::search::for_states;
 use waybill_operations::words::counted;
+use waybill_rules::status::delivery::DeliveryStatus::{
+    self, Closed, Delivered, Disputed, Failed, Incomplete, NeedsApproval, OutcomeUnknown, Overdue, Refused, Sending,
+    Waiting,
+};
 use waybill_rules::zone::Zone;
 use waybill_store::Timestamp;
 use waybill_store::statistics::{DestinationStatistics, Interval, MOST_DESTINATIONS, Statistics};
@@ -57,32 +64,27 @@ fn slot(period: Period, start: Timestamp, zone: &Zone) -> Slot {
     Slot { label: written(label), tick: tick.map(written) }
 }
 
+fn count(all: &BTreeMap<DeliveryStatus, u32>, states: &[DeliveryStatus]) -> u32 {
+    states.iter().filter_map(|state| all.get(state)).sum()
+}
+
 fn counts(visit: &Visit<'_>, statistics: &Statistics, since: &str) -> Html {
     let start = statistics.intervals.first().map(|first| visit.preferences.zone.at(first.start.0));
     let start = start.map_or(since.to_owned(), |start| start.strftime("%Y-%m-%dT%R").to_string());
-    let tile = |name: &str, states: &[&str], is_open: bool| {
-        let count = |state: &&str| {
-            if is_open {
-                statistics.open.get(*state).copied().unwrap_or(0)
-            } else {
-                statistics.intervals.iter().map(|one| one.count(state)).sum()
-            }
-        };
-        let search = format!(
-            "state:{}{}",
-            states.join(",").to_lowercase(),
-            if is_open { String::new() } else { format!(" since:{start}") }
-        );
-        html! { a.tile href=(visit.search_link(&search)) { (name) b { (number(states.iter().map(count).sum::<u32>().into())) } small { @if is_open { "now" } @else { "last " (since) } } } }
+    let tile = |name: &str, count: u32, search: String, when: String| {
+        html! { a.tile href=(visit.search_link(&search)) { (name) b { (number(count.into())) } small { (when) } } }
+    };
+    let open = |name, states| tile(name, count(&statistics.open_states, states), for_states(states), "now".to_owned());
+    let ended = |state: DeliveryStatus| {
+        let all = statistics.intervals.iter().map(|one| count(&one.states, &[state])).sum();
+        tile(state.name(), all, format!("{} since:{start}", for_states(&[state])), format!("last {since}"))
     };
     html! {
         div.tiles {
-            (tile("Waiting", &["Queued"], true))
-            (tile("Sending", &["Running", "Delivering"], true))
-            (tile("Outcome unknown", &["OutcomeUnknown"], true))
-            (tile("Delivered", &["Completed"], false))
-            (tile("Failed", &["Failed"], false))
-            (tile("Not sent", &["Canceled", "Stopped", "Rejected"], false))
+            (ended(Delivered))
+            (ended(Closed))
+            @for state in &[Waiting, Sending, NeedsApproval, OutcomeUnknown, Incomplete, Overdue, Failed] { (open(state.name(), std::slice::from_ref(state))) }
+            (open("Refused or disputed", &[Refused, Disputed]))
             @if let Some(oldest) = &statistics.oldest_queued {
                 a.tile href=(visit.job_link(oldest.job)) { "Longest wait" b { (duration(oldest.seconds)) } small { "since it was due" } }
             } @else { div.tile { "Longest wait" b { "–" } small { "none is due" } } }
@@ -97,14 +99,13 @@ fn charts(intervals: &[Interval], slots: &[Slot], step: &str) -> Html {
         tone,
         values: intervals.iter().map(value).collect(),
     };
-    let states = |name, tone, states: &[&str]| {
-        series(name, tone, &|one| Some(states.iter().map(|state| f64::from(one.count(state))).sum()))
-    };
+    let states =
+        |name, tone, states: &[DeliveryStatus]| series(name, tone, &|one| Some(count(&one.states, states).into()));
     let throughput = [
-        states("Delivered", "good", &["Completed"]),
-        states("Failed", "bad", &["Failed"]),
-        states("Outcome unknown", "warn", &["OutcomeUnknown"]),
-        states("Other", "idle", &["Queued", "Running", "Delivering", "Canceled", "Stopped", "Rejected"]),
+        states("Delivered", "good", &[Delivered]),
+        states("Failed, overdue, refused or disputed", "bad", &[Failed, Overdue, Refused, Disputed]),
+        states("Outcome unknown or incomplete", "warn", &[OutcomeUnknown, Incomplete]),
+        states("Other", "idle", &[NeedsApproval, Sending, Waiting, Closed]),
     ];
     let durations = [
         series("95th percentile", "idle", &|one| one.p95_seconds),

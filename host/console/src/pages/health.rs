@@ -16,6 +16,9 @@ use crate::widgets::text::{prose, time};
 const MOST_FINDINGS: usize = 10;
 
 pub(super) fn findings(visit: &Visit<'_>, checks: &[Diagnosis]) -> Html {
+    // The checks cover all tenants, and a link to a job finds its tenant if it names none.
+    let mut anywhere = visit.clone();
+    anywhere.span_tenants();
     let name = |check: &Diagnosis| check.check.code().replace('_', " ");
     let body = html! {
         @if checks.iter().all(|check| check.findings.is_empty() && check.acknowledged.is_empty()) { p.note.good { "All checks pass." } }
@@ -23,7 +26,7 @@ pub(super) fn findings(visit: &Visit<'_>, checks: &[Diagnosis]) -> Html {
             @for check in checks.iter().filter(|check| !check.findings.is_empty()) { li {
                 span.badge.(if check.serious { "bad" } else { "idle" }) { (name(check)) }
                 div {
-                    @for finding in check.findings.iter().take(MOST_FINDINGS) { p { (prose(visit, finding)) } }
+                    @for item in check.items.iter().take(MOST_FINDINGS) { p { (prose(&item.tenant.map_or_else(|| anywhere.clone(), |tenant| visit.within(tenant)), &item.text)) } }
                     @if check.findings.len() > MOST_FINDINGS { p { "There are more." } }
                     @if check.check.can_be_snoozed() { small { (prose(visit, &check.advice)) } }
                 }
@@ -33,7 +36,7 @@ pub(super) fn findings(visit: &Visit<'_>, checks: &[Diagnosis]) -> Html {
             @for check in checks.iter().filter(|check| !check.acknowledged.is_empty()) { li {
                 span.badge.idle { (name(check)) }
                 div { @for one in &check.acknowledged {
-                    p { (prose(visit, &one.finding)) } small { (one.by) @if let Some(end) = one.end() { " snoozed this until " (time(visit, end)) } @else { " accepted this permanently" } ": " (one.reason) }
+                    p { (prose(&anywhere, &one.finding)) } small { (one.by) @if let Some(end) = one.end() { " snoozed this until " (time(visit, end)) } @else { " accepted this permanently" } ": " (one.reason) }
                 } }
                 (Form::new::<AcknowledgeFindings>("End snooze", json!({ "check": check.check, "expires_in_seconds": 0 }))
                     .means("These findings will raise alerts again.").reason().button(visit))

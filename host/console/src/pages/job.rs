@@ -4,7 +4,7 @@ use maud::{Html, html};
 use waybill_api::requests::destinations::{ListDestinations, ShowDestination};
 use waybill_api::requests::job_reads::{DownloadHistory, ExplainJob, JobHistory, ListJobs};
 use waybill_operations::destination_profile::DestinationProfile;
-use waybill_operations::explain::{DeliveryReceipt, Line, Story};
+use waybill_operations::explain::{DeliveryReceipt, Line, Story, note_on_total};
 use waybill_operations::figures::Figure;
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::owed::states::{Badge, Tone};
@@ -128,13 +128,10 @@ fn verdict(visit: &Visit<'_>, story: &Story, actions: &Actions<'_>, tone: Tone) 
         story.standing.as_ref().filter(|_| has_figures).and_then(standing::remark_on_refusals),
         receipt.and_then(|one| one.approved_by.as_ref()).map(|person| format!("{person} approved it.")),
         receipt.and_then(|one| one.reference.as_ref()).map(|reference| format!("Its reference is {reference}.")),
+        (story.keyed_rows.as_ref().filter(|rows| has_figures || rows.sums.len() == 1))
+            .and_then(|rows| note_on_total(rows, story.standing.as_ref())),
     ];
-    let is_repeated = |note: &&String| {
-        shown_elsewhere.iter().flatten().any(|shown| shown == *note)
-            || (note.starts_with("Total: ")
-                && (has_figures || story.keyed_rows.as_ref().is_some_and(|rows| rows.sums.len() == 1)))
-            || (note.starts_with("`waybill row owed`") && row_list::is_shown(visit, actions.job))
-    };
+    let is_repeated = |note: &&String| shown_elsewhere.iter().flatten().any(|shown| shown == *note);
     let is_told = |decision: &&Decision| {
         let mut texts = story.notes.iter().chain([&story.headline]);
         decision

@@ -29,12 +29,14 @@ const MOST_OF_A_REASON: usize = 160;
 
 const FOUND_ROWS: &str = "found-rows";
 
-const VIEWS: [(&str, &str); 6] = [
+const VIEWS: [(&str, &str); 8] = [
     ("All", ""),
-    ("Outcome unknown", "state:unknown"),
-    ("Failed", "state:failed"),
-    ("Waiting", "state:queued"),
-    ("Sending", "state:running,delivering"),
+    ("Outcome unknown", "is:outcome-unknown"),
+    ("Failed", "is:failed"),
+    ("Incomplete", "is:incomplete"),
+    ("Needs approval", "is:needs-approval"),
+    ("Waiting", "is:waiting"),
+    ("Sending", "is:sending"),
     ("Today", "on:today"),
 ];
 
@@ -207,10 +209,11 @@ fn download(visit: &Visit<'_>, jobs: &[JobSummary]) -> Table {
             Cell::time(visit, job.created_at),
             Cell::time(visit, job.delivered_at),
             Cell::text(job.reason.as_deref().unwrap_or_default()),
+            Cell::text(Badge::of_job(job).word),
         ]
     };
     Table::new(
-        ["Delivery key", "State", "Destination", "File", "Bytes", "Created", "Delivered", "Reason"],
+        ["Delivery key", "State", "Destination", "File", "Bytes", "Created", "Delivered", "Reason", "Delivery state"],
         jobs.iter().map(row),
     )
 }
@@ -223,7 +226,7 @@ fn remark(job: &JobSummary) -> Option<String> {
 }
 
 pub(super) fn search_box(visit: &Visit<'_>, destinations: &[DestinationSummary]) -> Html {
-    let texts = ("Search jobs", "A row, key or file name, or partner:NAME state:failed on:tuesday");
+    let texts = ("Search jobs", "A row, key or file name, or partner:NAME is:failed on:tuesday");
     let search = visit.parameter("q").unwrap_or_default();
     search_field(visit, visit.jobs_path(), texts, &search, &search::completions(destinations))
 }

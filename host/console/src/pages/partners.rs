@@ -151,7 +151,7 @@ async fn bundles_if_refused(visit: &Visit<'_>) -> Result<Vec<PartnerSummary>> {
 
 /// The badges of a destination: its worst item that needs attention, and its own status. "Ready" is left out if there
 /// is such an item.
-fn state(visit: &Visit<'_>, one: &DestinationSummary, items: &[Item<'_>]) -> Html {
+pub(super) fn state(visit: &Visit<'_>, one: &DestinationSummary, items: &[Item<'_>]) -> Html {
     let is_own = |item: &&Item<'_>| item.about.place().is_some_and(|(_, id)| id == one.destination);
     let is_its_state = |item: &Item<'_>| matches!(item.about, About::Concern(concern) if concern.kind == AttentionKind::NeedsAttention);
     let mut own = items.iter().filter(is_own).filter(|item| !is_its_state(item));

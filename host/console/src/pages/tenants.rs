@@ -5,20 +5,24 @@ use uuid::Uuid;
 use waybill_api::requests::destinations::ListDestinations;
 use waybill_api::requests::fields::Limit;
 use waybill_api::requests::job_reads::ListJobs;
+use waybill_api::requests::owed::ShowAttention;
 use waybill_operations::owed::states::Badge;
 
+use super::{attention, partners};
 use crate::layout::Page;
 use crate::visit::{Result, Visit};
+use crate::widgets::card;
 use crate::widgets::days::{called, state_badge};
 use crate::widgets::table::{Cell, Table};
-use crate::widgets::{badge, card};
 
 pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
     let (time_zone, search) = (Some(visit.preferences.zone.name().to_owned()), visit.parameter("q"));
-    let (jobs, destinations) = futures::try_join!(
+    let (jobs, destinations, needs) = futures::try_join!(
         visit.ask(ListJobs { search: search.clone(), time_zone, limit: Limit(25), ..ListJobs::default() }),
-        visit.ask(ListDestinations::default())
+        visit.ask(ListDestinations::default()),
+        visit.ask(ShowAttention {})
     )?;
+    let items = attention::items(visit, &needs);
     let tenant = |id: Uuid| Cell::link(&visit.tenant_name(id), &format!("/?tenant={id}"));
     let job_rows = jobs.items.iter().map(|job| {
         let name = called(visit, &job.delivery_key, job.original_created_at.unwrap_or(job.created_at));
@@ -34,7 +38,11 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Page> {
     });
     let partner_rows = destinations.iter().map(|one| {
         let link = format!("/partners/{}?tenant={}", one.destination, one.tenant);
-        [Cell::link(&one.name, &link), tenant(one.tenant), Cell::new("", badge(&one.status))]
+        [
+            Cell::link(&one.name, &link),
+            tenant(one.tenant),
+            Cell::new("", partners::state(&visit.within(one.tenant), one, &items)),
+        ]
     });
     let body = html! {
         div.heading {

@@ -45,15 +45,15 @@ pub async fn acknowledge(
     if !check.can_be_accepted() && time > Duration::from_hours(366 * 24) {
         return Err(OperationError::invalid("say how long to snooze this finding; the limit is a year"));
     }
-    let all = diagnosis.findings.iter().chain(diagnosis.acknowledged.iter().map(|one| &one.finding));
-    let text = request.matching.unwrap_or_default();
-    let chosen: Vec<_> =
-        all.filter(|finding| finding.contains(text) || diagnosis.identity(finding) == text).cloned().collect();
+    let snoozed = diagnosis.acknowledged.iter().map(|one| (&one.finding, &one.subject));
+    let all = diagnosis.items.iter().map(|item| (&item.text, &item.subject)).chain(snoozed);
+    let typed = request.matching.unwrap_or_default();
+    let matching = all.filter(|(text, subject)| text.contains(typed) || *subject == typed);
+    let (chosen, subjects): (Vec<_>, Vec<_>) = matching.map(|(text, subject)| (text.clone(), subject.clone())).unzip();
     if chosen.is_empty() {
         let text = format!("The check {check} has no such finding now, so nothing was snoozed.");
         return Err(OperationError::conflict("NothingFound", Message::new(text)));
     }
-    let subjects: Vec<_> = chosen.iter().map(|finding| diagnosis.identity(finding)).collect();
     findings::acknowledge(pool, &check, &subjects, time, request.person, request.reason).await?;
     Ok(chosen)
 }

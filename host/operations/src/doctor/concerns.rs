@@ -6,8 +6,9 @@ use waybill_rules::attention::{AttentionKind, Source};
 use waybill_rules::shown::literal;
 use waybill_store::health::{Concern, DestinationHealth};
 
-use super::diagnosis::{Diagnosis, check};
+use super::diagnosis::{Diagnosis, Finding, check};
 use crate::owed::kinds;
+use crate::owed::snoozes::bounded;
 
 /// The findings of each check keep the order of the concerns, which is the newest first.
 pub(super) fn diagnoses(concerns: &[Concern], destinations: &[DestinationHealth]) -> Vec<Diagnosis> {
@@ -17,14 +18,14 @@ pub(super) fn diagnoses(concerns: &[Concern], destinations: &[DestinationHealth]
         finding(one, tenants.get(&one.destination).filter(|_| has_several_tenants).map(|name| name.as_str()))
     };
     let diagnose = |kind: &AttentionKind| {
-        let mut diagnosis = check(kind.clone(), [], kinds::advice(kind));
-        for concern in concerns.iter().filter(|one| one.kind == *kind) {
-            let finding = in_words(concern);
-            diagnosis.identities.insert(finding.clone(), concern.identity.clone());
-            diagnosis.destinations.entry(finding.clone()).or_default().insert(concern.destination);
-            diagnosis.findings.push(finding);
-        }
-        diagnosis
+        let items = concerns.iter().filter(|one| one.kind == *kind).map(|concern| Finding {
+            subject: bounded(&concern.identity).to_owned(),
+            destinations: [concern.destination].into(),
+            tenant: Some(concern.tenant),
+            job: concern.job,
+            ..in_words(concern).into()
+        });
+        Diagnosis { items: items.collect(), ..check(kind.clone(), None::<Finding>, kinds::advice(kind)) }
     };
     // A concern gets a check even if its kind is not expected here.
     let expected = AttentionKind::ALL.iter().filter(|kind| lists_each(kind));

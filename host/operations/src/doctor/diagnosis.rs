@@ -1,11 +1,12 @@
 //! The result of one of the doctor's checks, and which of its findings people have snoozed ("acknowledged").
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::attention::AttentionKind;
+use waybill_rules::stored_text;
 use waybill_store::Timestamp;
 use waybill_store::owed::findings::{Acknowledgment, RecordedFinding, Snoozed};
 
@@ -19,24 +20,42 @@ pub struct Diagnosis {
     pub check: AttentionKind,
     /// Empty if all is well, or if all that it found is acknowledged.
     pub findings: Vec<String>,
+    /// The same findings, each with what it is about.
+    #[serde(default)]
+    pub items: Vec<Finding>,
     #[serde(default)]
     pub acknowledged: Vec<AcknowledgedFinding>,
     /// False: what it finds is worth knowing, and may be intended.
     pub serious: bool,
     /// What a finding means, and what to do.
     pub advice: String,
-    /// The destinations that each finding concerns.
+}
+
+/// One thing that a check has found.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "DoctorFinding")]
+pub struct Finding {
+    pub text: String,
+    /// What stays the same about it while it lasts. A snooze is stored under this. It begins with the id of the
+    /// destination, if there is one.
+    pub subject: String,
+    pub destinations: BTreeSet<Uuid>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<Uuid>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub job: Option<Uuid>,
+    /// The text without a figure that changes, under which releases up to 0.5.0 stored a snooze.
     #[serde(skip)]
-    pub(super) destinations: HashMap<String, BTreeSet<Uuid>>,
-    /// The identities of the findings that are concerns.
-    #[serde(skip)]
-    pub(super) identities: HashMap<String, String>,
+    pub(super) wording: String,
 }
 
 /// A finding that raises no alert and sends no message for a time.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct AcknowledgedFinding {
     pub finding: String,
+    /// What the snooze is stored under.
+    #[serde(default)]
+    pub subject: String,
     pub until: Timestamp,
     pub by: String,
     pub reason: String,
@@ -49,123 +68,90 @@ impl AcknowledgedFinding {
     }
 }
 
+impl From<String> for Finding {
+    /// A finding that is a new one whenever anything about it changes.
+    fn from(text: String) -> Self {
+        let subject = bounded(&text).to_owned();
+        Self { wording: subject.clone(), subject, text, ..Self::default() }
+    }
+}
+
+impl Finding {
+    /// A finding about the thing with this name, whose figure changes while it lasts.
+    pub(super) fn measured(name: &str, figure: &str) -> Self {
+        Self { text: format!("{name}: {figure}"), ..name.to_owned().into() }
+    }
+
+    /// Makes it a finding about these destinations, which reaches their tenants. `detail` tells it from their others.
+    pub(super) fn at(self, destinations: impl IntoIterator<Item = Uuid>, detail: &str) -> Self {
+        let destinations = BTreeSet::from_iter(destinations);
+        let subject = destinations.iter().fold(String::new(), |ids, id| format!("{ids}{id}/")) + detail;
+        Self { subject: bounded(&subject).to_owned(), destinations, ..self }
+    }
+}
+
 impl Diagnosis {
-    /// True if its findings end in a colon and a figure, which changes while the finding lasts.
-    const fn has_figure(&self) -> bool {
-        matches!(
-            self.check,
-            AttentionKind::RefusedRecipients
-                | AttentionKind::UnknownOutcomes
-                | AttentionKind::NeedsAttention
-                | AttentionKind::Unserved
-                | AttentionKind::OldestQueued
-                | AttentionKind::SweptOften
-                | AttentionKind::SerialRunsOut
-                | AttentionKind::QueryChanged
-                | AttentionKind::DeadLetters
-                | AttentionKind::Retries
-                | AttentionKind::Undrained
-                | AttentionKind::UnsentEvents
-                | AttentionKind::ExpiredClaims
-                | AttentionKind::FrequentReclaims
-                | AttentionKind::Clock
-                | AttentionKind::Disk
-        )
-    }
-
-    fn without_figure<'a>(&self, finding: &'a str) -> &'a str {
-        bounded(finding.rsplit_once(": ").filter(|_| self.has_figure()).map_or(finding, |(subject, _)| subject))
-    }
-
-    /// What stays the same about a finding while it lasts. It begins with the id of the destination, if there is one.
-    pub(super) fn identity(&self, finding: &str) -> String {
-        // A finding about a bundle begins with the bundle's name, and may concern any number of destinations.
-        let destinations = self.destinations.get(finding).filter(|_| self.check != AttentionKind::Bundles);
-        let identity = match (self.identities.get(finding), destinations) {
-            (Some(identity), _) => identity.clone(),
-            (None, Some(destinations)) => {
-                let ids: Vec<_> = destinations.iter().map(Uuid::to_string).collect();
-                let after_name = finding.split_once(": ").filter(|_| !self.has_figure()).map(|(_, rest)| rest);
-                format!("{}/{}", ids.join("/"), after_name.unwrap_or_default())
-            }
-            (None, None) => self.without_figure(finding).to_owned(),
-        };
-        bounded(&identity).to_owned()
-    }
-
     /// The findings whose snoozes are still stored under their wording, as releases up to 0.5.0 did.
     pub(super) fn snoozed_by_wording(&self, snoozes: &Snoozes) -> Vec<Snoozed> {
-        let of_finding = |finding: &String| {
-            let identity = self.identity(finding);
-            // Version 0.5.0 worded some findings of these checks without the cause at their end.
-            let lacked_cause = matches!(
-                self.check,
-                AttentionKind::AnswerNeedsPerson
-                    | AttentionKind::SmallExport
-                    | AttentionKind::RowsHeld
-                    | AttentionKind::RowsQuestion
-            );
-            let shorter =
-                finding.rmatch_indices(": ").filter(|_| lacked_cause).filter_map(|(end, _)| finding.get(..end));
-            let mut wordings = std::iter::once(self.without_figure(finding)).chain(shorter);
-            let wording =
-                wordings.find(|wording| *wording != identity && snoozes.find(&self.check, wording).is_some())?;
-            Some(Snoozed { check: self.check.clone(), wording: wording.to_owned(), identity })
+        let of_finding = |finding: &Finding| {
+            let wording = stored_text::subjects_of_old_snooze(&self.check, &finding.wording)
+                .find(|wording| *wording != finding.subject && snoozes.find(&self.check, wording).is_some())?;
+            Some(Snoozed { check: self.check.clone(), wording: wording.to_owned(), identity: finding.subject.clone() })
         };
-        self.findings.iter().filter_map(of_finding).collect()
+        self.items.iter().filter_map(of_finding).collect()
     }
 
     pub(super) fn apart_from(mut self, snoozes: &Snoozes) -> Self {
-        for finding in std::mem::take(&mut self.findings) {
-            match snoozes.find(&self.check, &self.identity(&finding)) {
-                Some(Acknowledgment { until, by, reason, .. }) => {
-                    self.acknowledged.push(AcknowledgedFinding {
-                        finding,
-                        until: *until,
-                        by: by.clone(),
-                        reason: reason.clone(),
-                    });
+        for item in std::mem::take(&mut self.items) {
+            match snoozes.find(&self.check, &item.subject).cloned() {
+                Some(Acknowledgment { until, by, reason, subject, .. }) => {
+                    self.acknowledged.push(AcknowledgedFinding { finding: item.text, subject, until, by, reason });
                 }
-                None => self.findings.push(finding),
+                None => self.items.push(item),
             }
         }
+        self.findings = self.items.iter().map(|item| item.text.clone()).collect();
         self
     }
 
     pub(super) fn recorded(&self) -> impl Iterator<Item = RecordedFinding> {
-        self.findings.iter().map(|finding| RecordedFinding {
+        self.items.iter().map(|item| RecordedFinding {
             check: self.check.clone(),
-            subject: self.identity(finding),
-            finding: finding.clone(),
+            subject: item.subject.clone(),
+            finding: item.text.clone(),
             advice: self.advice.clone(),
-            destinations: self.destinations.get(finding).into_iter().flatten().copied().collect(),
+            destinations: item.destinations.iter().copied().collect(),
         })
     }
 }
 
-pub(super) fn check(kind: AttentionKind, findings: impl IntoIterator<Item = String>, advice: &str) -> Diagnosis {
-    let findings = BTreeSet::from_iter(findings).into_iter().collect();
+/// The findings are sorted, and each is listed once. [`Diagnosis::apart_from`] fills in their texts.
+pub(super) fn check(
+    kind: AttentionKind,
+    found: impl IntoIterator<Item = impl Into<Finding>>,
+    advice: &str,
+) -> Diagnosis {
     Diagnosis {
         serious: kind.is_serious(),
         check: kind,
-        findings,
+        findings: Vec::new(),
+        items: found.into_iter().map(Into::into).collect::<BTreeSet<_>>().into_iter().collect(),
         acknowledged: Vec::new(),
         advice: advice.to_owned(),
-        destinations: HashMap::new(),
-        identities: HashMap::new(),
     }
 }
 
-/// A check whose findings concern destinations, and therefore reach their tenants.
-pub(super) fn check_at(
+/// A check whose findings are each a destination, its name and a detail. Tenants that share a bundle share a finding.
+pub(super) fn check_at<'a>(
     kind: AttentionKind,
-    findings: impl IntoIterator<Item = (Uuid, String)>,
+    found: impl IntoIterator<Item = (Uuid, &'a String, String)>,
     advice: &str,
 ) -> Diagnosis {
-    let mut destinations = HashMap::<_, BTreeSet<_>>::new();
-    for (destination, finding) in findings {
-        destinations.entry(finding).or_default().insert(destination);
+    let mut alike = BTreeMap::<_, Vec<_>>::new();
+    for (destination, name, detail) in found {
+        alike.entry((name, detail)).or_default().push(destination);
     }
-    let diagnosis = check(kind, destinations.keys().cloned(), advice);
-    Diagnosis { destinations, ..diagnosis }
+    let findings =
+        alike.into_iter().map(|((name, detail), ids)| Finding::from(format!("{name}: {detail}")).at(ids, &detail));
+    check(kind, findings, advice)
 }

@@ -4,7 +4,7 @@ use waybill_rules::attention::AttentionKind;
 use waybill_store::health::ChannelHealth;
 use waybill_store::hosts::Host;
 
-use super::diagnosis::{Diagnosis, check};
+use super::diagnosis::{Diagnosis, Finding, check};
 use super::{Examination, some, storage};
 
 const UNDRAINED_TOO_LONG_SECONDS: u32 = 300;
@@ -16,7 +16,7 @@ const FREQUENT_RECLAIMS: u32 = 25;
 impl Examination {
     pub(super) fn of_outbox(&self) -> Vec<Diagnosis> {
         let each = |find: fn(&ChannelHealth) -> Option<String>| {
-            self.health.channels.iter().filter_map(move |one| Some(format!("{}: {}", one.name, find(one)?)))
+            self.health.channels.iter().filter_map(move |one| Some(Finding::measured(&one.name, &find(one)?)))
         };
         let owners: Vec<_> = self.hosts.iter().filter_map(|host| host.report.outbox_owner.as_ref()).collect();
         let collides = |host: &Host| {
@@ -56,7 +56,7 @@ impl Examination {
             check(
                 AttentionKind::RefusedRecipients,
                 self.health.refused_recipients.iter().map(|one| {
-                    format!("{} of the channel {}: {}", one.address, one.channel, one.reply.replace(": ", ", "))
+                    Finding::measured(&format!("{} of the channel {}", one.address, one.channel), &one.reply)
                 }),
                 "The latest mail reached everyone except these recipients. Correct `to` under [[notify]] and \
                  reload the hosts, or have the mailbox fixed. The finding clears when a mail reaches them.",

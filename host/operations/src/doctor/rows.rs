@@ -12,10 +12,10 @@ pub(crate) const MOVE_THE_FAILURES: &str = "After each of these states, the rows
     as accepted. If one of them can mean that the import ended early, move it from `ready_values` to `refused_values` \
     in partner.toml.";
 
-fn finding(RowNote { check, destination_name, detail, .. }: &RowNote) -> String {
+fn detail(RowNote { check, detail, .. }: &RowNote) -> String {
     match check {
-        AttentionKind::RowsToFollow => format!("{destination_name}: owed rows{}", crate::titles::of_query(detail)),
-        _ => format!("{destination_name}: {detail}"),
+        AttentionKind::RowsToFollow => format!("owed rows{}", crate::titles::of_query(detail)),
+        _ => detail.clone(),
     }
 }
 
@@ -44,7 +44,7 @@ pub(super) fn notes(found: &[RowNote]) -> Vec<Diagnosis> {
     }
     let diagnose = |(kind, advice): (AttentionKind, _)| {
         let notes = found.iter().filter(|one| one.check == kind);
-        check_at(kind.clone(), notes.map(|one| (one.destination, finding(one))), advice)
+        check_at(kind.clone(), notes.map(|one| (one.destination, &one.destination_name, detail(one))), advice)
     };
     advice.into_iter().map(diagnose).collect()
 }

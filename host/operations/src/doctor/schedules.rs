@@ -10,7 +10,7 @@ use waybill_store::schedules::ScheduleState;
 use waybill_store::versions::{self, Disagreement};
 use waybill_store::{Pool, StoreError};
 
-use super::diagnosis::{Diagnosis, check, check_at};
+use super::diagnosis::{Diagnosis, Finding, check, check_at};
 use crate::schedules::{self, Cause};
 
 #[derive(Default)]
@@ -45,8 +45,7 @@ impl SchedulesAndVersions {
             ),
             check_at(
                 AttentionKind::ScheduleOverdue,
-                overdue
-                    .map(|state| (state.destination, format!("{}: {}", state.destination_name, state.schedule.name))),
+                overdue.map(|state| (state.destination, &state.destination_name, state.schedule.name.clone())),
                 "No host with the role upkeep has loaded these schedules and their queries. Deploy the bundle to \
                  such a host, or retire the destination if it is no longer used.",
             ),
@@ -72,7 +71,7 @@ impl SchedulesAndVersions {
                 self.calendar_waits.iter().map(|CalendarWait { destination, destination_name, last_year }| {
                     let what =
                         format!("its calendar ends with {last_year}, and jobs wait that need a later working day");
-                    (*destination, format!("{destination_name}: {what}"))
+                    (*destination, destination_name, what)
                 }),
                 "Add the days off of the following years to the calendar's file. The jobs then go on by themselves.",
             ),
@@ -84,7 +83,7 @@ impl SchedulesAndVersions {
                 "Ask the partner for their upcoming days off, and add them to the calendar. Running hosts load the \
                  change automatically.",
             ),
-            check_at(
+            check(
                 AttentionKind::QueryChanged,
                 self.outdated_jobs(),
                 "The query changed after these scheduled jobs were created. Restore the previous bundle, or let \
@@ -107,7 +106,7 @@ impl SchedulesAndVersions {
     }
 
     /// One finding for each schedule, which names its oldest period of this cause.
-    fn open_periods(&self, cause: Cause) -> Vec<(Uuid, String)> {
+    fn open_periods(&self, cause: Cause) -> Vec<(Uuid, &String, String)> {
         let of_schedule = |state: &ScheduleState, siblings| {
             let mut open = schedules::open_periods(state, siblings).into_iter().filter(|period| period.cause == cause);
             let oldest = open.next()?;
@@ -115,70 +114,74 @@ impl SchedulesAndVersions {
                 0 => String::new(),
                 count => format!(" (and {count} more)"),
             };
-            let (destination, name) = (&state.destination_name, &state.schedule.name);
-            Some(format!(
-                "{destination}: {name} has no job from {} to {}, because {}{more}",
-                oldest.start, oldest.end, oldest.why
-            ))
+            let name = &state.schedule.name;
+            Some(format!("{name} has no job from {} to {}, because {}{more}", oldest.start, oldest.end, oldest.why))
         };
         schedules::by_destination(&self.schedules)
             .flat_map(|siblings| {
-                siblings.iter().filter_map(move |state| Some((state.destination, of_schedule(state, siblings)?)))
+                siblings.iter().filter_map(move |state| {
+                    Some((state.destination, &state.destination_name, of_schedule(state, siblings)?))
+                })
             })
             .collect()
     }
 
-    fn overlaps(&self) -> Vec<(Uuid, String)> {
+    fn overlaps(&self) -> Vec<(Uuid, &String, String)> {
         let of_schedule = |state: &ScheduleState, siblings| {
             let earlier = &state.repeated_schedule(siblings)?.schedule.name;
             let what = if state.awaits_confirmation() { "waits, because it would send" } else { "sends" };
-            let (destination, name) = (&state.destination_name, &state.schedule.name);
-            Some((state.destination, format!("{destination}: {name} {what} the rows of {earlier} a second time")))
+            let name = &state.schedule.name;
+            Some(format!("{name} {what} the rows of {earlier} a second time"))
         };
         schedules::by_destination(&self.schedules)
-            .flat_map(|siblings| siblings.iter().filter_map(move |state| of_schedule(state, siblings)))
+            .flat_map(|siblings| {
+                siblings.iter().filter_map(move |state| {
+                    Some((state.destination, &state.destination_name, of_schedule(state, siblings)?))
+                })
+            })
             .collect()
     }
 
-    fn warnings(&self) -> Vec<(Uuid, String)> {
+    fn warnings(&self) -> Vec<(Uuid, &String, String)> {
         let mut all = Vec::new();
         for siblings in schedules::by_destination(&self.schedules) {
             let Some(any) = siblings.first() else { continue };
             let warnings = schedules::warnings(siblings).into_iter().filter(|one| !one.sends_rows_twice());
-            all.extend(warnings.map(|one| (any.destination, format!("{}: {}", any.destination_name, one.text))));
+            all.extend(warnings.map(|one| (any.destination, &any.destination_name, one.text)));
         }
         all
     }
 
-    fn outdated_jobs(&self) -> Vec<(Uuid, String)> {
+    fn outdated_jobs(&self) -> Vec<Finding> {
         let mut by_destination = BTreeMap::new();
         for one in &self.outdated_jobs {
             by_destination.entry((one.destination, &one.destination_name)).or_insert((one.job, 0)).1 += 1;
         }
         let findings = by_destination.iter().map(|((id, name), (oldest, count))| {
-            // Findings with one subject are recorded only once, and two tenants may use the same name.
+            // Two tenants may use the same name.
             let is_ambiguous = by_destination.keys().any(|(other, its_name)| other != id && its_name == name);
             let which = if is_ambiguous { format!(" ({id})") } else { String::new() };
-            (*id, format!("{name}{which}: {count} queued, first job {oldest}"))
+            let finding = Finding::measured(&format!("{name}{which}"), &format!("{count} queued, first job {oldest}"));
+            Finding { job: Some(*oldest), ..finding.at([*id], "") }
         });
         findings.collect()
     }
 
-    fn disagreements(&self, only_references: bool) -> Vec<(Uuid, String)> {
+    fn disagreements(&self, only_references: bool) -> Vec<(Uuid, &String, String)> {
         let in_words = |one: &Disagreement| {
-            let Disagreement { host, destination_name: name, revision, highest_revision, .. } = one;
+            let Disagreement { host, revision, highest_revision, .. } = one;
             if (1..*highest_revision).contains(revision) {
                 return format!(
-                    "{name}: the host {host} has revision {revision}, and the database has revision {highest_revision}"
+                    "the host {host} has revision {revision}, and the database has revision {highest_revision}"
                 );
             }
             let difference = one.difference.as_deref().unwrap_or("the file is arranged differently");
-            format!("{name}: on the host {host}, compared with the active version: {difference}")
+            format!("on the host {host}, compared with the active version: {difference}")
         };
         self.disagreements
             .iter()
             .filter(|one| one.only_references == only_references)
-            .map(|one| (one.destination, in_words(one)))
+            .map(|one| (one.destination, &one.destination_name, in_words(one)))
             .collect()
     }
 }

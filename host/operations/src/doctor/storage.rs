@@ -41,7 +41,7 @@ fn database_disk(hosts: &[Host]) -> Diagnosis {
 /// A full database may have no room to record this finding, so the status takes it from the hosts' reports.
 pub(crate) async fn full_disk(pool: &Pool, hosts: &[Host]) -> Result<Option<RecordedFinding>, StoreError> {
     let diagnosis = database_disk(hosts);
-    if diagnosis.findings.is_empty() {
+    if diagnosis.items.is_empty() {
         return Ok(None);
     }
     Ok(diagnosis.apart_from(&Snoozes::read(pool).await?).recorded().next())

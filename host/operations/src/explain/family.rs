@@ -163,7 +163,17 @@ impl Family {
 
     #[cfg(test)]
     pub(super) fn of(jobs: Vec<Job>) -> Self {
-        Self { jobs, ..Self::default() }
+        let stored = StoredFacts {
+            job: Uuid::nil(),
+            purged_at: None,
+            file: waybill_rules::status::file_facts::FileFacts::default().into(),
+            contradicted: Vec::new(),
+            before_loss: Vec::new(),
+            later_delivery: None,
+        };
+        let mut family = Self { jobs, ..Self::default() };
+        family.add_facts(&stored, None);
+        family
     }
 
     /// All jobs of the key, newest first.

@@ -45,7 +45,7 @@ mod brief;
 mod cause;
 mod changed_query;
 mod conditions;
-pub(crate) mod copies;
+mod copies;
 mod delivery;
 mod error_text;
 mod evidence;
@@ -90,7 +90,7 @@ pub(crate) use family::Family;
 pub use partner_side::{AnswerKind, Awaited, PartnerAnswer, PartnerSide, SeenKind};
 pub(crate) use reading::zone;
 pub use receipt::DeliveryReceipt;
-pub use rows::{arrived_twice, owed_by_delivery, row_counts};
+pub use rows::{arrived_twice, note_on_total, owed_by_delivery, row_counts};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 pub use status_text::cancellation;
@@ -204,7 +204,7 @@ pub struct Record {
     /// A sentence that says which rule of the destination makes the job wait.
     ruled: Option<String>,
     pub(crate) conditions: Conditions,
-    unrefused_copy: Option<String>,
+    pub(crate) unrefused_copy: Option<String>,
     changed_query: Option<changed_query::ChangedQuery>,
     /// The risk that a person has to consider before replacing the job.
     risk_of_replacing: Option<&'static str>,
@@ -352,6 +352,12 @@ impl Record {
     /// What is left to do once its file is settled as lost, if it cannot be retried then.
     pub fn after_loss(&self) -> Option<&str> {
         self.partner.after_loss.as_deref()
+    }
+
+    /// The warning for a person who records that the partner lacks the file, if the last check found one that may be it.
+    pub fn file_on_server(&self) -> Option<String> {
+        let seen = self.partner.seen_file.filter(|seen| seen.may_be_ours() && !self.is_refused())?;
+        Some(format!("{} The partner may still process that file.", seen.sentence()))
     }
 
     /// When the next check of the partner's server is due. `None` if nothing of the job can be at the partner.

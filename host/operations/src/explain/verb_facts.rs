@@ -7,7 +7,9 @@ use waybill_rules::file_set::FileSet;
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::status::{EventKind, FailureReason, Status};
 use waybill_rules::policy::Conditions;
-use waybill_rules::verbs::{Delivery, Ending, File, FoundFile, Refusal, Replacing, Rows, Settling, Stakes, Sum};
+use waybill_rules::verbs::{
+    Delivery, Ending, File, FoundFile, Marking, Refusal, Replacing, Rows, Settling, Stakes, Sum,
+};
 use waybill_store::owed::problems::FileState;
 use waybill_store::rows::of_job::FateOfRows;
 use waybill_store::{self as store, Pool, RegisteredTerms, StoreError};
@@ -112,7 +114,7 @@ impl Record {
         reach: Reach,
         selected: Option<&[Uuid]>,
     ) -> Result<File, StoreError> {
-        let (job, state, refusal) = (&self.job, self.recorded_state(), self.refusal());
+        let (job, refusal) = (&self.job, self.refusal());
         let may_end = reach != Reach::Advice || self.may_be_given_up();
         let with_unsent = (may_end || self.was_not_approved()) && self.conditions.resends.is_none();
         let mut rows = Stakes::default();
@@ -122,8 +124,13 @@ impl Record {
             // Nobody knows which rows a builder has dropped, so no selection has them.
             rows.stuck.count += if selected.is_none() { known.owed.dropped } else { 0 };
         }
+        Ok(self.file_with(terms, rows, may_end && held::history_unknown(pool, job).await?))
+    }
+
+    pub(super) fn file_with(&self, terms: Option<&RegisteredTerms>, rows: Stakes, is_in_recovery_mode: bool) -> File {
+        let (job, state, refusal) = (&self.job, self.recorded_state(), self.refusal());
         let is_in_doubt = self.rows.as_ref().is_some_and(|rows| rows.fate == FateOfRows::InDoubt);
-        Ok(File {
+        File {
             job: job.id,
             name: job.delivery_key.clone(),
             arrival: self.family.facts().arrival(is_in_doubt),
@@ -141,8 +148,9 @@ impl Record {
             contents: self.contents(),
             rows,
             settling: self.settling(),
-            ending: self.ending(may_end && held::history_unknown(pool, job).await?),
-        })
+            marking: self.marking(),
+            ending: self.ending(is_in_recovery_mode),
+        }
     }
 
     fn ending(&self, is_in_recovery_mode: bool) -> Ending {
@@ -165,6 +173,16 @@ impl Record {
             has_undecided_rows: self.has_undecided_rows(),
             has_withdrawn_rows: rows.is_some_and(|rows| rows.owed.withdrawn > 0),
             has_rows_that_may_return: self.rows_that_may_return() > 0,
+        }
+    }
+
+    pub(crate) fn marking(&self) -> Marking {
+        let partly =
+            self.family.standing_of_file(&self.job).filter(|one| one.result == Some(AnswerResult::PartlyAccepted));
+        Marking {
+            is_read_differently: self.standing().is_some_and(|one| one.answer_with_differences.is_some()),
+            accepted_rows: partly.map(|one| one.accepted_rows.unwrap_or_default()),
+            has_unrefused_copy: self.is_refused() && self.unrefused_copy.is_some(),
         }
     }
 

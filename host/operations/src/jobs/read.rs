@@ -9,6 +9,8 @@ use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::pieces::Pieces;
 use waybill_rules::policy::Conditions;
+use waybill_rules::status::delivery::StatusFacts;
+use waybill_rules::status::file_facts::FileFacts;
 use waybill_rules::status::list_facts::ListFacts;
 use waybill_store::answers::summaries::Standing;
 use waybill_store::owed::problems::FileState;
@@ -101,8 +103,11 @@ pub async fn list(pool: &Pool, tenants: &[Uuid], query: JobQuery) -> Result<JobL
     let Some(search) = narrowed(pool, tenants.first().copied().unwrap_or_default(), search, &query).await? else {
         return Ok(JobList { jobs: Vec::new(), next: None, understood });
     };
+    let states = search.states.clone();
     let page = store::list_jobs_of_tenants(pool, tenants, search, query.after, query.limit).await?;
-    Ok(JobList { jobs: summaries(pool, &page.jobs).await?, next: page.next, understood })
+    let mut jobs = summaries(pool, &page.jobs).await?;
+    jobs.retain(|job| states.is_empty() || states.contains(&job.status_facts().assess().status));
+    Ok(JobList { jobs, next: page.next, understood })
 }
 
 /// The tenant's jobs with these ids, in their order, as a list shows them.
@@ -355,6 +360,14 @@ impl JobSummary {
         self.status == "Completed"
             && self.answer.as_ref().is_some_and(|answer| answer.kind == explain::AnswerKind::Refused)
             && !self.standing.as_ref().is_some_and(|standing| standing.is_disputed || standing.was_accepted)
+    }
+
+    /// The facts from which the state follows that a list shows: that of its delivery, unless another job has taken its place.
+    pub fn status_facts(&self) -> StatusFacts {
+        let by_status = || Some(FileFacts::of_status(self.status.parse().ok()?).state());
+        let state = self.file_state.or_else(by_status).unwrap_or(FileState::Waiting);
+        let is_replaced = self.file_state.is_none() && matches!(state, FileState::Failed | FileState::Rejected);
+        StatusFacts { state, awaits_approval: self.awaits_approval, is_replaced, is_refused: self.is_refused() }
     }
 
     /// The name of its file, or how far its pieces have come.

@@ -189,15 +189,15 @@ fn consequence(id: Uuid, key: &str, overwrite_agreement: Option<&str>, file_adop
         None if file_adopted => {
             "It overwrites the adopted file, or a file that we have delivered there since.".to_owned()
         }
-        None => "If a different file already has the name, the job leaves that file alone and ends as \
-             Failed/FinalNameOccupied. If the contract reuses file names and that file is our previous delivery, \
+        None => "If a different file already has the name, the job leaves that file alone and fails. \
+             If the contract reuses file names and that file is our previous delivery, \
              the job instead waits for the partner to collect it, or overwrites it if the contract allows that."
             .to_owned(),
     };
     format!(
         "job {id} retries the delivery “{key}”. It first checks the partner's server, where that is possible: if the \
          original's file is there, it \
-         sends nothing and ends as Failed/OriginalDelivered. {overwrites}"
+         sends nothing. {overwrites}"
     )
 }
 

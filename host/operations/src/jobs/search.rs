@@ -1,10 +1,11 @@
-//! Searches as people type them: `partner:acme state:unknown since:monday`, or just a key or a file's name.
+//! Searches as people type them: `partner:acme is:failed since:monday`, or just a key or a file's name.
 
 use std::collections::BTreeSet;
 
 use time::OffsetDateTime;
 use uuid::Uuid;
 use waybill_rules::job::status::Status;
+use waybill_rules::status::delivery::DeliveryStatus;
 use waybill_rules::zone::Zone;
 use waybill_store::{DestinationState, JobSearch};
 
@@ -12,11 +13,11 @@ use crate::destinations::DestinationSummary;
 use crate::times::{self, TimeRange, TypedRange};
 use crate::{ids, words};
 
-const QUALIFIERS: [&str; 10] =
-    ["partner:", "destination:", "state:", "on:", "since:", "before:", "key:", "by:", "revision:", "builder:"];
+const QUALIFIERS: [&str; 11] =
+    ["partner:", "destination:", "is:", "state:", "on:", "since:", "before:", "key:", "by:", "revision:", "builder:"];
 const MOST_BYTES: usize = 1000;
 /// The most destinations or states that the description of a search names. There are no more states than that.
-const MOST_NAMED: usize = 9;
+const MOST_NAMED: usize = 11;
 
 /// A job must match every kind of qualifier. Among several states, and among several partners and destinations, one match
 /// is enough.
@@ -35,7 +36,20 @@ pub fn parse(
             }
             _ if value.is_empty() => return Err(format!("`{qualifier}:` needs a value right after its colon")),
             "state" | "status" => {
-                search.filter.statuses.extend(value.split(',').map(words::status).collect::<Result<Vec<_>, _>>()?);
+                let status = |typed| {
+                    let is_of_delivery = delivery_state(typed).is_ok();
+                    let hint = if is_of_delivery {
+                        format!("; for that state of a delivery, use `is:{typed}`")
+                    } else {
+                        String::new()
+                    };
+                    words::status(typed).map_err(|why| why + &hint)
+                };
+                search.filter.statuses.extend(value.split(',').map(status).collect::<Result<Vec<_>, _>>()?);
+                continue;
+            }
+            "is" => {
+                search.states.extend(value.split(',').map(delivery_state).collect::<Result<Vec<_>, _>>()?);
                 continue;
             }
             kind @ ("partner" | "destination") => {
@@ -71,6 +85,24 @@ pub fn parse(
     Ok(search)
 }
 
+fn delivery_state(typed: &str) -> Result<DeliveryStatus, String> {
+    let is_meant = |state: &DeliveryStatus| {
+        words::same_word(&state.name().replace(' ', ""), typed)
+            || (*state == DeliveryStatus::OutcomeUnknown && words::same_word("unknown", typed))
+    };
+    let all = DeliveryStatus::ALL.map(word_for).join(", ");
+    DeliveryStatus::ALL.into_iter().find(is_meant).ok_or_else(|| format!("`is:` takes the state of a delivery: {all}"))
+}
+
+fn word_for(state: DeliveryStatus) -> String {
+    state.code().replace('_', "-")
+}
+
+/// The search for the jobs that a list shows in any of these states.
+pub fn for_states(states: &[DeliveryStatus]) -> String {
+    format!("is:{}", states.iter().copied().map(word_for).collect::<Vec<_>>().join(","))
+}
+
 /// The destinations that `partner:` or `destination:` names. `kind` is that qualifier.
 pub(crate) fn destinations_named(all: &[DestinationState], kind: &str, name: &str) -> Result<Vec<Uuid>, String> {
     let is_meant = |one: &&DestinationState| {
@@ -93,8 +125,10 @@ pub fn in_words(search: &JobSearch, destinations: &[DestinationState], zone: &Zo
     let places = destinations.iter().filter(|one| search.destinations.contains(&one.id)).map(|one| one.name.as_str());
     let states =
         Status::ALL.iter().filter(|status| search.filter.statuses.contains(status)).map(|status| status.as_str());
+    let shown = DeliveryStatus::ALL.into_iter().filter(|state| search.states.contains(state)).map(DeliveryStatus::name);
     let clauses = [
         any_of(places.collect()).map(|names| format!("for {names}")),
+        any_of(shown.collect()).map(|names| format!("shown as {names}")),
         any_of(states.collect()).map(|names| format!("in the state {names}")),
         search.filter.delivery_key.as_ref().map(|key| format!("with the delivery key “{key}”")),
         search.text.as_ref().map(|text| format!("with “{text}” in their key, file name, reference or id")),
@@ -132,6 +166,7 @@ pub fn completions(destinations: &[DestinationSummary]) -> Vec<String> {
         destinations.iter().flat_map(|one| [term("partner", &one.partner), term("destination", &one.name)]).collect();
     let states =
         Status::ALL.iter().map(|status| term("state", &status.as_str().trim_start_matches("Outcome").to_lowercase()));
+    let states = DeliveryStatus::ALL.into_iter().map(|state| for_states(&[state])).chain(states);
     let times = ["today", "yesterday", "monday", "1h", "7d"]
         .into_iter()
         .flat_map(|time| [term("since", time), term("before", time)]);
@@ -187,6 +222,8 @@ mod tests {
             "stat:failed",
             "state:",
             "state:lost",
+            "state:closed",
+            "is:queued",
             "partner:nobody",
             "since:soon",
             "since:99999y",

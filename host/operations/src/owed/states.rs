@@ -68,7 +68,7 @@ impl Badge {
 
     /// The state of the job's delivery, unless another job has taken its place.
     pub fn of_job(job: &JobSummary) -> Self {
-        Self::of_facts(facts_of(job))
+        Self::of_facts(job.status_facts())
     }
 
     /// What a job's own state, such as `Completed` or `Failed/NotDelivered`, says without the rest of its delivery.
@@ -76,13 +76,6 @@ impl Badge {
         let name = state.split_once('/').map_or(state, |(name, _)| name);
         Some(Self::of(FileFacts::of_status(name.parse().ok()?).state()))
     }
-}
-
-fn facts_of(job: &JobSummary) -> StatusFacts {
-    let by_status = || Some(FileFacts::of_status(job.status.parse().ok()?).state());
-    let state = job.file_state.or_else(by_status).unwrap_or(FileState::Waiting);
-    let is_replaced = job.file_state.is_none() && matches!(state, FileState::Failed | FileState::Rejected);
-    StatusFacts { state, awaits_approval: job.awaits_approval, is_replaced, is_refused: job.is_refused() }
 }
 
 /// What tells a state apart from the others that have the same name.
@@ -99,7 +92,7 @@ pub const fn detail(state: FileState) -> Option<&'static str> {
 }
 
 pub fn detail_of_job(job: &JobSummary) -> Option<&'static str> {
-    let facts = facts_of(job);
+    let facts = job.status_facts();
     if facts.is_replaced { Some("Another job replaced it.") } else { detail(facts.state) }
 }
 

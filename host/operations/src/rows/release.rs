@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::rows::RowRules;
+use waybill_rules::verbs::obstacle_to_marking;
 use waybill_store::Pool;
 use waybill_store::rows::decisions;
 use waybill_store::rows::owed::{self, WhyOwed};
@@ -161,9 +162,9 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
         ));
     }
     for id in files {
-        refused::require_nothing_accepted(pool, JobRef { tenant, id }, destination, request.anyway).await?;
-        if !request.anyway {
-            refused::require_no_other_copy(pool, JobRef { tenant, id }).await?;
+        let file = crate::jobs::record(pool, JobRef { tenant, id }).await?;
+        if let Some(why) = obstacle_to_marking(file.marking(), request.anyway) {
+            return Err(crate::verbs::refusal(pool, why, &file).await);
         }
     }
     if let Some((by, reason)) = &request.decision {

@@ -1,9 +1,11 @@
 //! Words the planner's refusal, with the facts about the file that a person needs in order to go on.
 
 use waybill_rules::ids::{DestinationId, TenantId};
+use waybill_rules::job::model::Job;
 use waybill_rules::job::status::EventKind;
 use waybill_rules::policy::Conditions;
 use waybill_rules::verbs::Obstacle;
+use waybill_store::answers::summaries::Standing;
 use waybill_store::{AttemptEvent, Pool, ReplacementRefused};
 
 use super::wording;
@@ -12,7 +14,10 @@ use crate::error::OperationError;
 use crate::explain::{self, Record, SeenKind, Story, partly_accepted, pieces};
 use crate::message::Message;
 use crate::server_check::cannot_overwrite;
+use crate::standing::{advice_on_differences, has_accepted};
 use crate::words;
+
+const NOT_MARKED: &str = "No rows were marked for resending.";
 
 /// `record` is that of the file which the obstacle is about.
 pub async fn refusal(pool: &Pool, why: Obstacle, record: &Record) -> OperationError {
@@ -91,6 +96,18 @@ async fn worded(pool: &Pool, why: Obstacle, record: &Record) -> Result<Operation
         Obstacle::CopyOpen if let Some(id) = record.open_resend() => {
             Message::new(format!("Nothing was created. {text}")).see(Action::Explain(JobRef { id, ..job.into() }))
         }
+        Obstacle::ReadDifferently if let Some(advice) = record.standing().and_then(advice_on_differences) => {
+            Message::new(format!("{NOT_MARKED} {advice}"))
+        }
+        Obstacle::RowsRepeatAcceptedRows if let Some(standing) = family.standing_of_file(job) => {
+            repeats_accepted_rows(job, standing)
+        }
+        Obstacle::OtherCopy if let Some(copy) = &record.unrefused_copy => Message::new(format!(
+            "{NOT_MARKED} The same file went to the partner in the delivery “{copy}”, which they have not refused, so \
+             they could get its rows twice. If they confirm that they processed neither copy, add "
+        ))
+        .input(Input::Anyway)
+        .text("."),
         Obstacle::LossNotAccepted => Message::new(format!("Nothing was changed. {text} ")).action(Action::AcceptLoss),
         Obstacle::CopyRepeatsAcceptedRows | Obstacle::CopyRepeatsDecidedRows => {
             let counts = record.standing().filter(|_| why == Obstacle::CopyRepeatsAcceptedRows);
@@ -104,6 +121,22 @@ async fn worded(pool: &Pool, why: Obstacle, record: &Record) -> Result<Operation
         _ => return Ok(wording::refusal(why, &Box::pin(Story::read(pool, job.into())).await?)),
     };
     Ok(wording::refused(why, message))
+}
+
+fn repeats_accepted_rows(job: &Job, standing: &Standing) -> Message {
+    let accepted = has_accepted(standing);
+    let message = Message::new(format!(
+        "{NOT_MARKED} The partner {accepted} a part of this file, and would get those rows twice. "
+    ));
+    if standing.has_rows_to_release {
+        let action = Action::ReleaseRefusedRows { job: job.into(), destination: job.destination };
+        return message.text("Specify rows by key, or resend only the refused ones: ").action(action);
+    }
+    let message = message.text("Specify the missing rows by key.");
+    if standing.accepted_rows.is_some_and(|rows| rows > 0) {
+        return message;
+    }
+    message.text(" If the partner confirms that they processed nothing, add ").input(Input::Anyway).text(".")
 }
 
 /// Who recorded the event, and when.

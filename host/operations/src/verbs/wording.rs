@@ -124,8 +124,8 @@ fn step(plan: &Plan, step: &Step) -> String {
              processed the first file, they get these rows twice."
         ),
         Effect::WriteOffRows => format!("Written off, and excluded from later files: {all}."),
-        Effect::RecordDelivered => format!("The file is recorded as delivered{with}."),
-        Effect::RecordNotDelivered => format!("The file is recorded as not delivered{with}."),
+        Effect::RecordDelivered => format!("This records the file as delivered{with}."),
+        Effect::RecordNotDelivered => format!("This records the file as not delivered{with}."),
         Effect::GiveUp if step.rows.is_empty() => "The delivery is given up.".to_owned(),
         Effect::GiveUp => {
             format!("The delivery is given up, and its {all} will go into the next file if the query returns them.")
@@ -253,6 +253,15 @@ pub const fn obstacle(why: Obstacle) -> &'static str {
             "Another retry of this delivery is active, has or may have delivered, or found the original file. Only one \
              can count as delivered."
         }
+        Obstacle::ReadDifferently => {
+            "An answer was read differently after the reader changed. Review and dismiss that answer first."
+        }
+        Obstacle::RowsRepeatAcceptedRows => {
+            "The partner has accepted a part of this file, and would get those rows twice."
+        }
+        Obstacle::OtherCopy => {
+            "The partner has not refused another copy of this file, so they could get its rows twice."
+        }
         Obstacle::CopyOpen => "An earlier resend of this file is not settled yet.",
         Obstacle::LossNotAccepted => {
             "The job is blocked by recovery mode. If the partner does not have its file, unblock it:"
@@ -310,7 +319,11 @@ pub fn refused(why: Obstacle, message: Message) -> OperationError {
         Obstacle::RowsRefused => "RowsRefused",
         Obstacle::RowsRetried => "RowsRetried",
         Obstacle::Purged => "Purged",
-        Obstacle::PartlyAccepted | Obstacle::CopyRepeatsAcceptedRows => "PartlyAccepted",
+        Obstacle::PartlyAccepted | Obstacle::CopyRepeatsAcceptedRows | Obstacle::RowsRepeatAcceptedRows => {
+            "PartlyAccepted"
+        }
+        Obstacle::ReadDifferently => "ReadDifferently",
+        Obstacle::OtherCopy => "OtherCopy",
         Obstacle::NeedsDecision => "NeedsDecision",
         Obstacle::CannotOverwrite => "CannotOverwrite",
         Obstacle::FileStillThere => "FileStillThere",

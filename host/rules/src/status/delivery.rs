@@ -74,7 +74,8 @@ impl FileState {
 }
 
 /// What every list calls a delivery. The most urgent comes first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
 pub enum DeliveryStatus {
     Disputed,
     /// It has arrived, and the partner has refused all of it.
@@ -93,6 +94,25 @@ pub enum DeliveryStatus {
 }
 
 impl DeliveryStatus {
+    pub const ALL: [Self; 11] = [
+        Self::Disputed,
+        Self::Refused,
+        Self::Failed,
+        Self::Overdue,
+        Self::OutcomeUnknown,
+        Self::Incomplete,
+        Self::NeedsApproval,
+        Self::Sending,
+        Self::Waiting,
+        Self::Delivered,
+        Self::Closed,
+    ];
+
+    /// Its name in the database and in JSON.
+    pub fn code(self) -> String {
+        serde_json::json!(self).as_str().unwrap_or_default().to_owned()
+    }
+
     pub const fn name(self) -> &'static str {
         match self {
             Self::Disputed => "Disputed",

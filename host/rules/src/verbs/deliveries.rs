@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use super::closing::Refusal;
-use super::facts::{Arrival, Delivery, File, Stakes};
+use super::facts::{Arrival, Delivery, File, Marking, Stakes};
 use super::plan::{Effect, LeftOut, Obstacle, Plan, Refused, Step};
 use super::replacement::{Statements, is_candidate, obstacle_to_replacing};
 use super::rows::Rows;
@@ -80,6 +80,9 @@ fn retry_file(file: &File, builds_anew: bool) -> Result<Step, Obstacle> {
         (Arrival::UnderWay, _) => Err(Obstacle::UnderWay),
         (Arrival::Delivered, None) => Err(Obstacle::Delivered),
         (Arrival::Delivered, Some(Refusal::WholeFile)) if file.ending.is_before_loss => Err(Obstacle::BeforeLoss),
+        (Arrival::Delivered, Some(Refusal::WholeFile)) if let Some(why) = obstacle_to_marking(file.marking, false) => {
+            Err(why)
+        }
         (Arrival::Delivered, Some(_)) if file.has_fixed_name => Err(Obstacle::NameUsed),
         (Arrival::Delivered, Some(Refusal::WholeFile)) => Ok(file.step(Effect::SendRowsOfRefusedFile, refused)),
         (Arrival::Delivered, Some(Refusal::SomeRows)) => Ok(file.step(Effect::SendRefusedRows, refused)),
@@ -159,9 +162,21 @@ pub fn resend_rows(delivery: &Delivery, rows: Rows, was_accepted: bool) -> Resul
         Err(Obstacle::Retired)
     } else if delivery.named.has_fixed_name {
         Err(Obstacle::NameUsed)
+    } else if let Some(why) = obstacle_to_marking(delivery.named.marking, false) {
+        Err(why)
     } else {
         Ok(Plan { once_accepted, ..plan })
     }
+}
+
+/// Why the rows of a whole file are not sent again. With `anyway`, the partner has confirmed that they processed none,
+/// which counts unless their answers name an accepted row.
+pub fn obstacle_to_marking(facts: Marking, anyway: bool) -> Option<Obstacle> {
+    Obstacle::first_of([
+        (facts.is_read_differently, Obstacle::ReadDifferently),
+        (facts.accepted_rows.is_some_and(|rows| rows > 0 || !anyway), Obstacle::RowsRepeatAcceptedRows),
+        (facts.has_unrefused_copy && !anyway, Obstacle::OtherCopy),
+    ])
 }
 
 /// Records whether the file has arrived. A recorded outcome is overturned only on purpose, or if the partner has refused the file.

@@ -66,7 +66,19 @@ pub struct File {
     pub contents: Rows,
     pub rows: Stakes,
     pub settling: Settling,
+    pub marking: Marking,
     pub ending: Ending,
+}
+
+/// The facts that decide whether all rows of a delivered file may be marked to be sent again.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Marking {
+    /// A changed reader has read an answer differently, and nobody has reviewed that.
+    pub is_read_differently: bool,
+    /// If the partner has accepted a part of the file: how many accepted rows their answers count.
+    pub accepted_rows: Option<u64>,
+    /// The partner has refused this file, but not another copy of it.
+    pub has_unrefused_copy: bool,
 }
 
 /// The facts about one job that decide which outcome a person can record for it.

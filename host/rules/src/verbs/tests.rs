@@ -33,7 +33,12 @@ fn files(job: u128) -> impl Iterator<Item = File> {
             recorded_outcome: is_delivered.then_some(true),
             refusal,
             replacing: Replacing { original: job, accepts_retry: bit(5), ..Replacing::default() },
-            settling: Settling { attempt: Some(job), was_authorized: true, may_have_published: true, ..Settling::default() },
+            settling: Settling {
+                attempt: Some(job),
+                was_authorized: true,
+                may_have_published: true,
+                ..Settling::default()
+            },
             is_kept: bit(6),
             was_not_approved: bit(7),
             has_fixed_name: bit(9),

@@ -31,7 +31,7 @@ pub(in crate::cli) struct List {
     /// Only jobs with this delivery key: the original and its replacements.
     #[arg(long)]
     key: Option<String>,
-    /// As in the console: `partner:acme on:tuesday`, `state:failed since:2h`, `revision:3`, `builder:SHA256`, a key, or a file's name.
+    /// As in the console: `partner:acme on:tuesday`, `is:failed since:2h`, `revision:3`, `builder:SHA256`, a key, or a file's name.
     #[arg(long)]
     search: Option<String>,
     #[command(flatten)]

@@ -6,6 +6,7 @@ use uuid::Uuid;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::names::fold_name;
 use waybill_rules::job::status::Status;
+use waybill_rules::status::delivery::DeliveryStatus;
 
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
@@ -46,6 +47,8 @@ pub struct JobPage {
 #[derive(Debug, Default)]
 pub struct JobSearch {
     pub filter: JobFilter,
+    /// Matches the jobs for which a list shows any of these. The store does not tell Refused from Disputed.
+    pub states: Vec<DeliveryStatus>,
     /// Matches any of these destinations. Ignored if the filter has a destination.
     pub destinations: Vec<Uuid>,
     pub since: Option<OffsetDateTime>,
@@ -58,6 +61,23 @@ pub struct JobSearch {
     pub revision: Option<String>,
     /// The digest of a builder of the file, or its beginning. Only 12 digits are stored and compared.
     pub builder: Option<String>,
+}
+
+impl JobSearch {
+    /// The statuses that most of the wanted jobs have. `unusual_jobs` in SQL finds the others.
+    fn searched_statuses(&self) -> Vec<Status> {
+        let is_usual = |status: &Status| {
+            let state = match status {
+                Status::Completed => DeliveryStatus::Delivered,
+                Status::Queued => DeliveryStatus::Waiting,
+                Status::Failed | Status::Canceled | Status::Rejected | Status::Stopped => DeliveryStatus::Closed,
+                Status::Running | Status::Delivering | Status::OutcomeUnknown => return self.states.is_empty(),
+            };
+            self.states.is_empty() || self.states.contains(&state)
+        };
+        let allowed = if self.filter.statuses.is_empty() { Status::ALL } else { self.filter.statuses.as_slice() };
+        allowed.iter().copied().filter(is_usual).collect()
+    }
 }
 
 impl From<JobFilter> for JobSearch {
@@ -77,7 +97,11 @@ pub async fn list_jobs(
     let filter = &search.filter;
     let destinations = filter.destination.map_or(search.destinations.clone(), |one| vec![one]);
     let most = most.clamp(1, LARGEST_PAGE);
-    let statuses: Vec<String> = filter.statuses.iter().map(|status| status.as_str().to_owned()).collect();
+    let names = |all: &[Status]| all.iter().map(|status| status.as_str().to_owned()).collect::<Vec<_>>();
+    let (statuses, searched) = (names(&filter.statuses), names(&search.searched_statuses()));
+    let coarse =
+        |state: &DeliveryStatus| if *state == DeliveryStatus::Refused { DeliveryStatus::Disputed } else { *state };
+    let states: Vec<_> = search.states.iter().map(|state| coarse(state).code()).collect();
     let built_by = search.revision.as_ref().or(search.builder.as_ref()).map(|_| {
         let (revision, builder) = (search.revision.as_deref(), search.builder.as_deref());
         // A manifest without a revision number has a digest as its revision, of which people type only the beginning.
@@ -104,7 +128,9 @@ pub async fn list_jobs(
         search.ids.as_ref().map(|ids| *ids.start()),
         search.ids.as_ref().map(|ids| *ids.end()),
         crate::piece_content::is_masked_at(tenant),
-        built_by
+        built_by,
+        &states,
+        &searched
     )
     .fetch_all(&mut *connection)
     .await

@@ -1,11 +1,12 @@
 -- store::list_jobs
 -- Filters: $1 tenant, $2 statuses, $3 destinations, $4 delivery key, $5 creator, $9 since, $10 before, $16 a pattern
 -- for built_by. Paging: $6 and $7 the cursor, $8 the limit. Search: $11 the text, $12 that text as a folded file name,
--- $13 and $14 the range of ids that begin with it, $15 whether the values of pieces are masked.
+-- $13 and $14 the range of ids that begin with it, $15 whether the values of pieces are masked. States: $17 the wanted
+-- states of deliveries, and $18 the statuses of the jobs that are searched in order.
 --
 -- `matching` applies the filters, and `named` finds the jobs that match the search text. Only one branch of `page`
 -- runs, and each has its own index: by key, by text, by statuses other than Completed, by builder, by destination, or
--- newest first.
+-- newest first. A search for a rare state also reads the few jobs that can have it whatever their status.
 WITH RECURSIVE matching AS NOT MATERIALIZED (
     SELECT id, created_at, status, delivery_key, destination_id, expected_file_name, built_by FROM export_jobs
     WHERE tenant_id = $1
@@ -13,6 +14,7 @@ WITH RECURSIVE matching AS NOT MATERIALIZED (
       AND (cardinality($3::uuid[]) = 0 OR destination_id = ANY($3))
       AND ($5::text IS NULL OR created_by = $5)
       AND ($16::text IS NULL OR built_by LIKE $16)
+      AND (cardinality($17::text[]) = 0 OR listed_status(id) = ANY($17))
       -- A set or a run is listed as one job. Its members or pieces appear only in a search by key or text, or under a
       -- status that needs attention.
       AND ((member_of IS NULL AND piece_of IS NULL) OR coalesce($4::text, $11::text) IS NOT NULL OR (status = ANY($2) AND status IN ('Failed', 'OutcomeUnknown')))
@@ -72,11 +74,15 @@ page AS (
     UNION ALL
     SELECT id FROM matching WHERE $11 IS NOT NULL AND id = ANY (ARRAY(TABLE named)) AND coalesce(delivery_key = $4, true)
     UNION ALL
-    SELECT first.id FROM unnest($2) AS wanted (status)
+    SELECT first.id FROM unnest($18::text[]) AS wanted (status)
     CROSS JOIN LATERAL (
         SELECT id FROM matching WHERE status = wanted.status AND status <> 'Completed'
         ORDER BY created_at DESC, id DESC LIMIT $8) AS first
-    WHERE coalesce($4, $11) IS NULL AND 'Completed' <> ALL($2)
+    WHERE coalesce($4, $11) IS NULL AND 'Completed' <> ALL($18)
+    UNION ALL
+    SELECT id FROM matching
+    WHERE cardinality($17) > 0 AND coalesce($4, $11) IS NULL AND 'Completed' <> ALL($18)
+      AND id = ANY ((SELECT unusual_jobs($1, 'closed' = ANY($17)))::uuid[])
     UNION ALL
     (SELECT first.id FROM builds
      CROSS JOIN LATERAL (
@@ -85,7 +91,7 @@ page AS (
          WHERE destination_id = builds.destination AND built_by BETWEEN builds.built_by AND builds.built_by
          ORDER BY built_by, created_at DESC, id DESC LIMIT $8) AS first
      WHERE $16 IS NOT NULL AND builds.built_by LIKE $16
-       AND coalesce($4, $11) IS NULL AND (cardinality($2) = 0 OR 'Completed' = ANY($2))
+       AND coalesce($4, $11) IS NULL AND 'Completed' = ANY($18)
      ORDER BY first.created_at DESC, first.id DESC LIMIT $8)
     UNION ALL
     SELECT first.id FROM unnest($3) AS wanted (destination)
@@ -93,10 +99,10 @@ page AS (
         -- The equality is written with ANY, so that only the index on the destination can provide the order.
         SELECT id FROM matching WHERE destination_id = ANY (ARRAY[wanted.destination])
         ORDER BY destination_id, created_at DESC, id DESC LIMIT $8) AS first
-    WHERE coalesce($4, $11, $16) IS NULL AND (cardinality($2) = 0 OR 'Completed' = ANY($2))
+    WHERE coalesce($4, $11, $16) IS NULL AND 'Completed' = ANY($18)
     UNION ALL
     (SELECT id FROM matching
-     WHERE coalesce($4, $11, $16) IS NULL AND cardinality($3) = 0 AND (cardinality($2) = 0 OR 'Completed' = ANY($2))
+     WHERE coalesce($4, $11, $16) IS NULL AND cardinality($3) = 0 AND 'Completed' = ANY($18)
      ORDER BY created_at DESC, id DESC LIMIT $8))
 SELECT id, tenant_id, status, version, destination_id, scope, not_before, attempt_id, attempt_count,
        lease_expires_at, stop_request_id, expected_file_name, expected_file_bytes, expected_file_sha256,

@@ -19,7 +19,7 @@ async fn rec_01_a_person_sees_the_evidence_and_can_settle_an_outcome_only_once()
 
     let other = run(&["--outcome", "delivered", "--attempt", &Uuid::new_v4().to_string()])?;
     other.says(4, &["AnotherAttempt", &attempt]);
-    run(&["--outcome", "delivered"])?.says(0, &["Nothing was seen.", "now recorded as Completed"]);
+    run(&["--outcome", "delivered"])?.says(0, &["Nothing was seen.", "now recorded as delivered"]);
     assert_eq!(db.state(of.job).await?, "Completed");
 
     let second = run(&["--outcome", "not-delivered"])?;

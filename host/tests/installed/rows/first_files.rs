@@ -24,6 +24,8 @@ async fn first_run_waits(acme: &SftpPartner, rows: &str) -> anyhow::Result<()> {
     acme.database.pass("1 day").await?;
     acme.until("waybill partner show acme", rows).await?.says(0, &["--rows-complete", "row skip", "--all"]);
     acme.run("waybill status").says(4, &["first scheduled file", rows]);
+    let waiting = acme.ok("waybill job list --status queued --json").json()[0]["job"].clone();
+    acme.run(&format!("waybill job explain {waiting}")).says(0, &["Next: First skip", "resume acme --rows-complete"]);
     assert_eq!(received(acme), [0; 0]);
     Ok(())
 }

@@ -16,7 +16,7 @@ mod owed;
 mod parallel_pieces;
 mod periods;
 mod pieces;
-mod plans;
+pub(super) mod plans;
 mod promise;
 mod purged;
 mod questions;

@@ -12,7 +12,7 @@ use crate::database::recoveries::{recover, restore};
 const READER: &str = "builtin = 'csv'\nname = 'out/*'\nunnamed_rows = 'accepted'";
 
 /// Twelve payments, in files of four.
-pub(super) async fn payments_in_sets() -> anyhow::Result<SftpPartner> {
+pub(crate) async fn payments_in_sets() -> anyhow::Result<SftpPartner> {
     let acme = payments(&[KEEPS], "once", "").await?;
     sql(&acme, "INSERT INTO source.payments SELECT generate_series(3, 12)");
     acme.edit(DESTINATIONS, "row_key =", "amount = 'amount'\nrow_key =");

@@ -128,6 +128,11 @@ async fn the_rows_of_a_wholly_refused_file_can_be_decided_one_by_one() -> anyhow
     acme.run("waybill job resend a --name copy.csv --reason asked").says(4, &["RowsMovedOn", "--anyway"]);
     let plan = |command: &str| acme.ok(&format!("waybill job {command} --dry-run --json")).json()["plan"].clone();
     assert_eq!(plan("retry a")["duplicates"], 1);
+    // The first step asks the partner, the retry names that condition, and no new job is offered, as it would be empty.
+    let steps = acme.ok("waybill job explain a --json").json()["next"].as_array().unwrap().clone();
+    let step = |kind: &str| steps.iter().find(|step| step["action"]["kind"] == kind);
+    assert!(steps[0]["action"].is_null() && step("create").is_none(), "{steps:?}");
+    assert_eq!(step("release_rows").unwrap()["condition"], "not_processed");
     assert_eq!(plan("settle a --outcome not-delivered --reason refused --evidence a.xml")["sent"]["count"], 3);
     acme.ok("waybill job retry a --only 2 --reason corrected");
     assert_eq!((next_file(&acme, "b").await?, state(&acme, "a").as_str()), (vec![2], "contradicted"));

@@ -66,12 +66,17 @@ pub(super) async fn choose(pool: &Pool, record: &Record) -> Result<Choice, Opera
         Some(member) => Some(Box::pin(Plans::read(pool, member)).await?),
         None => None,
     };
-    let need = record.situation().need;
-    let (mut about, mut advice) = match (need, &member) {
+    Ok(choose_by(&own, member.as_ref()))
+}
+
+/// `member` has the plans of the member that a set waits for.
+fn choose_by(own: &Plans<'_>, member: Option<&Plans<'_>>) -> Choice {
+    let need = own.record.situation().need;
+    let (mut about, mut advice) = match (need, member) {
         (Some(Need::Member), Some(member)) => {
             (member, member.record.situation().need.and_then(|its| member.recommend(its)))
         }
-        _ => (&own, need.and_then(|need| own.recommend(need))),
+        _ => (own, need.and_then(|need| own.recommend(need))),
     };
     // These needs must be met before any file of the set or run is sent again or given up.
     let is_urgent = matches!(
@@ -84,13 +89,13 @@ pub(super) async fn choose(pool: &Pool, record: &Record) -> Result<Choice, Opera
     );
     let retries = advice.as_ref().and_then(|step| step.action.as_ref()).is_some_and(Action::is_retry);
     if let Some(step) = own.retry_of_all_files().filter(|_| !is_urgent && !retries) {
-        (about, advice) = (&own, Some(step));
+        (about, advice) = (own, Some(step));
     }
     let way_out = about.way_out().filter(|_| !is_urgent || matches!(need, Some(Need::Answer(_))));
 
     // A member can be canceled only with its set.
-    let of_member = member.iter().flat_map(offers).filter(|step| !matches!(step.action, Some(Action::Cancel(_))));
-    let mut next: Vec<_> = of_member.chain(offers(&own)).collect();
+    let of_member = member.into_iter().flat_map(offers).filter(|step| !matches!(step.action, Some(Action::Cancel(_))));
+    let mut next: Vec<_> = of_member.chain(offers(own)).collect();
     match &advice {
         Some(advice) => put_first(advice, &mut next),
         None => next.splice(0..0, own.nothing_to_do()).for_each(drop),
@@ -98,12 +103,12 @@ pub(super) async fn choose(pool: &Pool, record: &Record) -> Result<Choice, Opera
     if next.is_empty() {
         next.push(Step::elsewhere("No action is needed."));
     }
-    Ok(Choice {
+    Choice {
         recommended: advice.map(|step| Recommendation::new(about.record, &step)),
         dismissal: way_out.as_ref().map(|action| commands::with_names(about.record, action)),
         way_out,
         next: next.into_iter().map(Into::into).collect(),
-    })
+    }
 }
 
 fn offers(plans: &Plans<'_>) -> Vec<Step> {
@@ -126,4 +131,13 @@ fn put_first(advice: &Step, steps: &mut Vec<Step>) {
         None => advice.clone(),
     };
     steps.insert(0, first);
+}
+
+/// The choice for a single file without a ledger, whose plans need nothing from the database.
+#[cfg(test)]
+pub(super) fn choose_for_single_file(record: &Record) -> Choice {
+    use waybill_rules::verbs::{self, Delivery, Stakes, Statements};
+    let facts = Delivery { named: record.file_with(None, Stakes::default(), false), ..Delivery::default() };
+    let retry = verbs::retry(&facts, Statements::PREPARED).map_err(|refused| refused.why);
+    choose_by(&Plans { record, facts, retry, give_up: None, can_copy: false }, None)
 }

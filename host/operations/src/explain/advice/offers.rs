@@ -243,7 +243,7 @@ impl Plans<'_> {
 
     /// Settles an unknown outcome, or corrects the opposite one.
     pub(super) fn settle(&self, outcome: Outcome) -> Option<Step> {
-        let Record { job, family, partner, .. } = self.record;
+        let Record { job, family, .. } = self.record;
         let (is_delivered, is_refused) = (outcome == Outcome::Completed, self.record.is_refused());
         match verbs::settle(&self.facts, is_delivered, true, job.attempt) {
             Ok(_) if is_delivered || !self.may_repeat_accepted_rows() => {}
@@ -267,8 +267,7 @@ impl Plans<'_> {
             return Some(Step::new(action, instruction).when(condition).then(Consequence::CorrectedOnce));
         }
         let record = |text: &str| Step::new(Action::Reconcile { job: job_ref, attempt, outcome }, text);
-        let seen =
-            partner.seen_file.filter(|seen| seen.may_be_ours()).map_or_default(|seen| format!(" {}", seen.sentence()));
+        let seen = self.record.file_on_server().map_or_default(|warning| format!(" {warning}"));
         let step = match (is_delivered, is_refused) {
             (true, _) if let Some(answer) = self.answer_without_trigger() => record(&format!(
                 "The partner {} {}, so you can record it as delivered.",

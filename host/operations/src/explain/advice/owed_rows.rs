@@ -88,7 +88,7 @@ impl Plans<'_> {
             Some(WhyOwed::Bad) => list(
                 "Correct the invalid rows in your database, and they go into the next file. If the partner has no \
                  schedule, create a job to send them.",
-            ),
+            ).with_hint(Some("`waybill row owed` lists the invalid rows and their errors.")),
             Some(WhyOwed::Held) if keyed.filtered_queries() > 1 => self.advise_giving_up(
                 "Correct the rows that are on hold in your database. They may belong together, so all of them wait \
                  until you choose whether to send them or write them off.",

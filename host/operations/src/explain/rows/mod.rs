@@ -16,7 +16,7 @@ use waybill_store::rows::of_job::{self, FateOfRows, LaterDelivery, RowsOfJob, Ro
 use waybill_store::rows::owed::WhyOwed;
 use waybill_store::{Pool, StoreError};
 
-pub use self::owed::owed_by_delivery;
+pub use self::owed::{note_on_total, owed_by_delivery};
 pub use self::twice::arrived_twice;
 use super::Record;
 use crate::words::{counted, grouped, quoted};
@@ -94,7 +94,7 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
     if rows.has_unconfirmed_rows && rows.fate == FateOfRows::Returned {
         return Some(
             "The rows in the delivered files of this set are unconfirmed, and are not sent again. If the partner \
-             discards an incomplete set, give it up with `--rows all-owed`."
+             discards an incomplete set, give it up with all its rows owed."
                 .to_owned(),
         );
     }

@@ -4,6 +4,7 @@ use waybill_rules::file_set::FileSet;
 use waybill_rules::job::status::Status;
 use waybill_rules::rows::KeyedQuery;
 use waybill_rules::verbs::Refusal;
+use waybill_store::answers::summaries::Standing;
 use waybill_store::owed::problems::FileState;
 use waybill_store::rows::of_job::{FateOfRows, OwedByDelivery, RowsOfJob};
 use waybill_store::rows::owed::WhyOwed;
@@ -136,9 +137,12 @@ pub fn owed_by_delivery(owed: &OwedByDelivery) -> Vec<String> {
     row_words::owed(&owed.counts).into_iter().chain(dropped).chain(row_words::withdrawn(owed.withdrawn)).collect()
 }
 
+pub fn note_on_total(rows: &RowsOfJob, standing: Option<&Standing>) -> Option<String> {
+    row_words::sums(&rows.sums, standing).map(|sums| format!("Total: {sums}."))
+}
+
 pub(super) fn notes(record: &Record, rows: &RowsOfJob) -> Vec<String> {
-    let mut notes =
-        Vec::from_iter(row_words::sums(&rows.sums, record.standing()).map(|sums| format!("Total: {sums}.")));
+    let mut notes = Vec::from_iter(note_on_total(rows, record.standing()));
     notes.extend(rows.queries.iter().filter(|one| one.gone > 0).map(|one| {
         format!(
             "The query{} no longer returns {} of this file's rows, but the file still contains them.",
@@ -161,11 +165,5 @@ pub(super) fn notes(record: &Record, rows: &RowsOfJob) -> Vec<String> {
         ));
     }
     notes.extend(owed_by_delivery(&rows.owed));
-    notes.extend(
-        rows.owed
-            .counts
-            .contains_key(&WhyOwed::Bad)
-            .then(|| "`waybill row owed` lists the invalid rows and their errors.".to_owned()),
-    );
     notes
 }

@@ -10,9 +10,8 @@ use waybill_store::{ComingLook, LaterLooks};
 
 use super::*;
 use crate::explain::family::Family;
-use crate::explain::later_looks;
-use crate::explain::next::steps;
 use crate::explain::partner_side::{Awaited, SeenKind};
+use crate::explain::{Record, advice, later_looks};
 use crate::words::state;
 
 const BESIDE: [Beside; 5] = [Beside::Nothing, Beside::ToCome, Beside::MayHave, Beside::Found, Beside::Delivered];
@@ -64,9 +63,35 @@ pub(in crate::explain) fn job(status: Status, reason: Option<FailureReason>, aut
 }
 
 fn write_steps(page: &mut String, job: &Job, partner: &PartnerSide) {
-    for step in steps(job, &Family::default(), partner, &QueueReason::default()) {
-        writeln!(page, "  - {}", step.sentence()).unwrap();
-        if let Some(command) = step.command() {
+    let record = Record {
+        job: job.clone(),
+        held: false,
+        may_have_been_replaced: false,
+        purged_at: None,
+        destination: None,
+        zone: waybill_rules::zone::Zone::default(),
+        tenant_option: None,
+        disabled_by: None,
+        is_retired: false,
+        waits: Vec::new(),
+        ruled: None,
+        conditions: serde_json::from_str(r#"{ "now": "1970-01-01T00:00:00Z" }"#).unwrap(),
+        unrefused_copy: None,
+        changed_query: None,
+        risk_of_replacing: job.publish_intended_at.map(|_| "RISK."),
+        problem: None,
+        family: Family::of(vec![job.clone()]),
+        partner: partner.clone(),
+        rows: None,
+        member_in_the_way: None,
+    };
+    let choice = advice::choose_for_single_file(&record);
+    if let Some(recommended) = choice.recommended {
+        writeln!(page, "  recommended: {}", recommended.advice).unwrap();
+    }
+    for step in choice.next {
+        writeln!(page, "  - {}", step.means).unwrap();
+        if let Some(command) = step.command {
             writeln!(page, "      {command}").unwrap();
         }
     }
@@ -151,10 +176,10 @@ fn can_08_every_state_has_the_sentences_and_steps_of_the_golden_page() {
         .unwrap();
         for beside in BESIDE {
             let said = to_the_partner(&job, key(beside, 1), &PartnerSide::default());
-            writeln!(page, "  partner, beside {beside:?}: {said}").unwrap();
+            writeln!(page, "  partner, beside {beside:?}: \"{said}\"").unwrap();
             let twice = to_the_partner(&job, key(beside, 2), &PartnerSide::default());
             if twice != said {
-                writeln!(page, "  partner, beside {beside:?}, two publishes: {twice}").unwrap();
+                writeln!(page, "  partner, beside {beside:?}, two publishes: \"{twice}\"").unwrap();
             }
         }
         write_steps(&mut page, &job, &PartnerSide::default());
@@ -174,7 +199,7 @@ fn can_08_every_state_has_the_sentences_and_steps_of_the_golden_page() {
             let partner = answer(&job, kind);
             writeln!(page, "{name}, the partner {}", kind.verb()).unwrap();
             writeln!(page, "  status: {}", status(&job, Some("BECAUSE."), &QueueReason::default(), &partner)).unwrap();
-            writeln!(page, "  partner: {}", to_the_partner(&job, key(Beside::Nothing, 1), &partner)).unwrap();
+            writeln!(page, "  partner: \"{}\"", to_the_partner(&job, key(Beside::Nothing, 1), &partner)).unwrap();
             write_steps(&mut page, &job, &partner);
         }
     }
@@ -184,7 +209,7 @@ fn can_08_every_state_has_the_sentences_and_steps_of_the_golden_page() {
             PartnerSide { answer, triggers: Some(Unconfirmed::refused("FILE.done")), ..PartnerSide::default() };
         writeln!(page, "OutcomeUnknown, authorized, publish intended, without its trigger{said}").unwrap();
         writeln!(page, "  status: {}", status(&open, Some("BECAUSE."), &QueueReason::default(), &partner)).unwrap();
-        writeln!(page, "  partner: {}", to_the_partner(&open, key(Beside::Nothing, 1), &partner)).unwrap();
+        writeln!(page, "  partner: \"{}\"", to_the_partner(&open, key(Beside::Nothing, 1), &partner)).unwrap();
         write_steps(&mut page, &open, &partner);
     }
     write_looks(&mut page);
