@@ -112,7 +112,7 @@ END $$;
 COMMENT ON FUNCTION has_decided_rows IS
     'True if the partner has refused a job''s file, and a person has skipped one of its rows or marked one to be sent '
     'again.';
-GRANT EXECUTE ON FUNCTION has_decided_rows TO waybill_api;
+GRANT EXECUTE ON FUNCTION has_decided_rows TO waybill_api, waybill_corrector, waybill_reader;
 
 CREATE FUNCTION note_refusals_written_off(of_job uuid, is_refused_whole boolean, person text, why text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

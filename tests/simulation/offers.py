@@ -28,6 +28,7 @@ def try_offers(waybill: Installation, partners: list[Partner], random: Random) -
         kind = random.choice(kinds)
         partner, command = random.choice([one for one in commands if one[1].split()[2] == kind])
         chosen = re.sub(r"'(\S+\|\S+)'", lambda choices: random.choice(choices[1].split("|")), command)
+        chosen = chosen.replace("WHY", "offered").replace("WHERE", "mail").replace("YOU", "operator")
         partner.log(f"on a copy of the database: {chosen}")
         run_on_copy(waybill, shlex.split(chosen)[1:])
 

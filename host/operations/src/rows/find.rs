@@ -152,7 +152,7 @@ async fn describe(pool: &Pool, row: Candidate<'_>) -> Result<Option<FoundRow>, O
         decisions: &store::decisions::about(pool, &jobs).await?,
     };
     let plans = match sources.job_to_decide_at() {
-        Some(job) => Box::pin(RowPlans::read(pool, job, id)).await?,
+        Some(job) => Box::pin(RowPlans::read(pool, JobId(job), id)).await?,
         None => None,
     };
     let (story, next_step) = (sources.story(), sources.next_step(plans.as_ref()).filter(|_| !record.is_retired));

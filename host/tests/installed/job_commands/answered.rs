@@ -79,7 +79,7 @@ async fn cor_01_a_refusal_of_a_completed_job_is_shown_first_and_the_advised_step
     db.waybill(&["list", "--wide"])?.says(0, &["refused it", &format!("key-{id}")]);
 
     db.waybill(&[&["settle", &id, "--outcome", "not-delivered"], &WORDS[..]].concat())?
-        .says(0, &["can then be retried", "Failed/NotDelivered"]);
+        .says(0, &["can then be retried", "now recorded as not delivered"]);
     let told = db.explain(of.job)?.says(0, &["code Failed/NotDelivered", "not delivered: you refused it"]);
     told.omits(&["which contradicts"]);
     db.retried(of.job, &["--file-removed", "--cannot-upload", "its upload had ended"])?;
@@ -169,7 +169,7 @@ async fn rec_04_an_agreed_acknowledgment_is_shown_as_awaited_until_its_period_en
     assert!(shown["awaited"].as_str().is_some_and(|said| said.contains("has until")), "{shown}");
 
     agree(&db, &CONTRACT.replace("3600", "0")).await?;
-    let over = db.explain(of.job)?.says(0, &["did not answer", "0 seconds", "agreed answer"]);
+    let over = db.explain(of.job)?.says(0, &["did not answer", "0 seconds", "Ask the partner for their answer"]);
     over.omits(&["has until"]);
 
     agree(&db, CONTRACT).await?;

@@ -116,7 +116,7 @@ async fn plg_02_a_bundle_that_hosts_refuse_is_neither_shown_nor_checked_as_if_it
         waybill(&host, &["partner", "show", "acme"]).await?.says(4, &["REFUSED", problem, goes_on]);
         for asked in [DESTINATION.to_string(), "acme".to_owned()] {
             let checked = waybill(&host, &["partner", "check", &asked]).await?;
-            let again = "waybill partner check acme";
+            let again = "then repeat the request";
             checked.says(4, &["Refused: ", problem, goes_on, again]);
             assert!(!checked.said.contains("Agrees") && !checked.said.contains("NotFound"), "{}", checked.said);
         }

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 use waybill_rules::job::status::FailureReason::NotDelivered;
 use waybill_store::{self as store, DeliveryOutcome};
-use waybill_tests::SeededDatabase;
+use waybill_tests::{Attempt, SeededDatabase};
 
 /// The steps that are offered for a job, after checking that the dry run of each verb among them succeeds.
 fn offered(db: &SeededDatabase, job: Uuid) -> anyhow::Result<Vec<Value>> {
@@ -12,7 +12,8 @@ fn offered(db: &SeededDatabase, job: Uuid) -> anyhow::Result<Vec<Value>> {
     let steps = story["next"].as_array().unwrap().clone();
     let verbs = steps.iter().filter(|step| step["verb"]["path"].as_str().is_some_and(|path| path.contains("/jobs/")));
     for command in verbs.map(|step| &step["command"]).chain([&story["dismissal"]]).filter_map(Value::as_str) {
-        let words: Vec<_> = command.split(' ').skip(2).chain(["--dry-run"]).collect();
+        let filled_in = command.replace("WHY", "asked").replace("WHERE", "mail").replace("YOU", "rosa");
+        let words: Vec<_> = filled_in.split(' ').skip(2).chain(["--dry-run"]).collect();
         db.waybill(&words)?.says(0, &[]);
     }
     Ok(steps)
@@ -28,10 +29,19 @@ async fn reject(db: &SeededDatabase, job: Uuid, code: &str) -> anyhow::Result<()
     Ok(())
 }
 
+/// A retry must have the name of its original's file.
+async fn authorize(db: &SeededDatabase, retry: Attempt, original: Uuid) -> anyhow::Result<()> {
+    let file = SeededDatabase::delivery(Attempt { job: original, ..retry });
+    let authorization =
+        store::authorize_delivery(&db.worker, store::FileToAuthorize { job: retry.job, ..file }, None).await?;
+    anyhow::ensure!(authorization == store::Authorization::Authorized, "{authorization:?}");
+    Ok(())
+}
+
 /// Retries the original, and lets that retry fail too.
 async fn failed_retry(db: &SeededDatabase, original: Uuid) -> anyhow::Result<Uuid> {
     let retry = db.attempt(db.retried(original, &[])?).await?;
-    assert_eq!(db.authorize(retry).await?, store::Authorization::Authorized);
+    authorize(db, retry, original).await?;
     anyhow::ensure!(db.finish(retry, DeliveryOutcome::Failed(NotDelivered)).await?.is_written(), "it has not ended");
     Ok(retry.job)
 }
@@ -86,7 +96,7 @@ async fn rpl_02_nothing_that_sends_is_offered_while_another_retry_exists() -> an
         assert_eq!((kinds(&steps), &steps[0]["action"]["job"]), (vec!["explain", "watch"], &json!(latest)));
     }
     let attempt = db.attempt(latest).await?;
-    assert_eq!(db.authorize(attempt).await?, store::Authorization::Authorized);
+    authorize(&db, attempt, original).await?;
     assert!(
         db.intend(attempt).await?.is_written() && db.finish(attempt, DeliveryOutcome::Completed).await?.is_written()
     );

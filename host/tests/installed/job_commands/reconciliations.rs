@@ -59,7 +59,7 @@ async fn rec_01_settling_a_job_without_an_unknown_outcome_is_refused_with_its_ac
     let running = db.attempt(queued).await?;
     run(running.job, &WORDS)?.says(4, &["NotEnded", "Running"]);
     run(Uuid::new_v4(), &WORDS)?.says(3, &["NotFound"]);
-    let words_missing = run(running.job, &["--reason", " ", "--evidence", "case 1"])?;
+    let words_missing = run(db.unknown(true).await?.job, &["--reason", " ", "--evidence", "case 1"])?;
     words_missing.refuses(4, "WordsMissing").says(4, &["reason is empty"]);
     Ok(())
 }

@@ -29,7 +29,7 @@ async fn rpl_09_a_resend_lists_the_open_attempts_and_asks_for_the_cannot_upload_
         "--cannot-upload",
         "its host was scrapped",
     ])?;
-    made.says(0, &["can no longer upload", &unknown.attempt.to_string(), "Failed/FinalNameOccupied"]);
+    made.says(0, &["can no longer upload", &unknown.attempt.to_string(), "leaves that file alone and fails"]);
     Ok(())
 }
 

@@ -56,7 +56,7 @@ async fn an_unknown_outcome_is_settled_or_resent_on_purpose_and_never_retried() 
     acme.ok(&format!("waybill job settle a --outcome delivered {DECIDED}"));
     let opposite = format!("waybill job settle a --outcome not-delivered {DECIDED}");
     acme.run(&opposite).says(4, &["AlreadySettled", "--anyway"]);
-    acme.run(&format!("{opposite} --anyway")).says(0, &["Failed/NotDelivered"]);
+    acme.run(&format!("{opposite} --anyway")).says(0, &["now recorded as not delivered"]);
 
     let resend = "waybill job resend b --anyway --reason 'they ignore copies' --cannot-upload 'its session has ended'";
     let replacement = acme.ok(&format!("{resend} --json")).json();

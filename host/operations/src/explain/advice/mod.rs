@@ -18,7 +18,7 @@ use waybill_store::Pool;
 use self::plans::Plans;
 pub(crate) use self::plans::RowPlans;
 use super::situation::{Doubt, Need, Relation, Situation, Stage};
-use super::step::Step;
+use super::step::{Condition, Step};
 use super::{OfferedStep, Record, file_set};
 use crate::action::Action;
 use crate::error::OperationError;
@@ -118,12 +118,12 @@ fn offers(plans: &Plans<'_>) -> Vec<Step> {
     }
 }
 
-/// An offer with the advised action takes the advice's place, because it also names the consequences. If it has a
-/// condition, the advice says how to find out, and so comes before it.
+/// An offer with the advised action takes the advice's place, because it also names the consequences. If it depends on
+/// a fact, the advice says how to find out, and so comes before it.
 fn put_first(advice: &Step, steps: &mut Vec<Step>) {
     let same = steps.iter().position(|step| step == advice || (step.action.is_some() && step.action == advice.action));
     let first = match same.map(|place| (place, steps.get(place).and_then(|step| step.condition))) {
-        Some((place, None)) => {
+        Some((place, None | Some(Condition::StillNeeded))) => {
             let offer = steps.remove(place);
             Step { hint: offer.hint.clone().or(advice.hint.clone()), ..offer }
         }

@@ -1,6 +1,7 @@
 //! Asks the planner what each verb would do with a delivery. No step is offered whose plan is refused.
 
 use uuid::Uuid;
+use waybill_rules::ids::JobId;
 use waybill_rules::job::status::Status;
 use waybill_rules::verbs::{self, Arrival, Delivery, Obstacle, Plan, Refusal, Statements};
 use waybill_store::Pool;
@@ -91,7 +92,7 @@ pub(crate) struct RowPlans {
 
 impl RowPlans {
     /// `None` if the job no longer exists.
-    pub async fn read(pool: &Pool, job: Uuid, row: Uuid) -> Result<Option<Self>, OperationError> {
+    pub async fn read(pool: &Pool, JobId(job): JobId, row: Uuid) -> Result<Option<Self>, OperationError> {
         let Some(job) = waybill_store::find_job(pool, job).await? else { return Ok(None) };
         let record = Record::read_alone(pool, job).await?;
         let (facts, _) = Box::pin(record.facts_of_rows(pool, Reach::OwnFiles, Some(&[row]))).await?;

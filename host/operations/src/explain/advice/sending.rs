@@ -87,7 +87,8 @@ impl Plans<'_> {
             .then((job.failure_reason == Some(FailureReason::BuildFailed)).then_some(Consequence::SameScope))
             .then(kept_file::source_of_replacement(conditions));
         let may_be_ours = matches!(found, Some(FoundFile::Ours | FoundFile::PossiblyOurs));
-        if may_be_ours && !self.record.is_refused() { step.when(Condition::NotProcessed) } else { step }
+        let may_have_it = may_be_ours || self.record.partner.answer.is_some();
+        if may_have_it && !self.record.is_refused() { step.when(Condition::NotProcessed) } else { step }
     }
 
     /// True of a refused file that could be retried once it is settled as not delivered.
@@ -113,7 +114,9 @@ impl Plans<'_> {
     pub(super) fn retry_after_settling(&self) -> Option<Step> {
         let Record { job, family, conditions, .. } = self.record;
         let action = Action::Replace { job: family.original(job).into(), file_removed: true, is_unknown: false };
-        let step = Step::new(action, "Retry the delivery.").when(Condition::PreviousStepDone);
+        let seen = self.record.partner.seen_file.filter(|seen| seen.may_be_ours());
+        let warning = seen.map_or_default(|seen| format!(" {}", seen.in_the_way()));
+        let step = Step::new(action, &format!("Retry the delivery.{warning}")).when(Condition::PreviousStepDone);
         let step = step.then(Consequence::OverwritesNothing).then(kept_file::source_of_replacement(conditions));
         self.can_retry_refused_file().then_some(step)
     }
