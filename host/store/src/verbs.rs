@@ -172,3 +172,13 @@ pub async fn has_decided_rows(pool: &Pool, jobs: &[Uuid]) -> Result<bool, StoreE
     );
     run!(pool, "has_decided_rows", query.fetch_one)
 }
+
+/// True if a restore or failover may have lost something that happened to this job.
+pub async fn is_before_loss(pool: &Pool, job: Uuid) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::is_before_loss
+           SELECT EXISTS (SELECT FROM export_jobs WHERE id = $1 AND was_lost_since(created_at)) AS "is!""#,
+        job
+    );
+    run!(pool, "is_before_loss", query.fetch_one)
+}

@@ -3,7 +3,7 @@
 //! The database may have lost what happened to the job, so its state does not show whether its file was sent.
 
 use waybill_rules::job::model::Job;
-use waybill_rules::job::status::Status;
+use waybill_rules::job::status::{FailureReason, Status};
 use waybill_store::{self as store, Pool, StoreError};
 
 pub(crate) const STATUS: &str = "The job is paused for recovery, and may have been delivered. The database was \
@@ -29,6 +29,13 @@ pub(super) async fn may_have_been_replaced(pool: &Pool, job: &Job) -> Result<boo
         Status::Queued | Status::Running | Status::Delivering | Status::Completed | Status::OutcomeUnknown => false,
     };
     Ok(key_was_open && history_unknown(pool, job).await?)
+}
+
+/// True if the job found its name taken by a file that may be its own, sent in the time that the database has lost.
+pub(super) async fn may_have_found_own_file(pool: &Pool, job: &Job) -> Result<bool, StoreError> {
+    let has_found_file =
+        job.failure_reason == Some(FailureReason::FinalNameOccupied) && job.delivery_authorized_at.is_none();
+    Ok(has_found_file && store::verbs::is_before_loss(pool, job.id).await?)
 }
 
 pub(crate) async fn history_unknown(pool: &Pool, job: &Job) -> Result<bool, StoreError> {

@@ -191,6 +191,7 @@ pub struct Record {
     /// True if the job has not ended, and waits for a person after a restore or failover.
     pub held: bool,
     may_have_been_replaced: bool,
+    may_have_found_own_file: bool,
     purged_at: Option<store::Timestamp>,
     destination: Option<DestinationState>,
     /// The destination's time zone, or UTC.

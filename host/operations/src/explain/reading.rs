@@ -126,6 +126,7 @@ impl Record {
             held,
             ruled: queue_reason::ruled(&waits, destination.as_ref().map_or("", |state| &state.name)),
             may_have_been_replaced: held::may_have_been_replaced(pool, &job).await?,
+            may_have_found_own_file: held::may_have_found_own_file(pool, &job).await?,
             problem,
             rows: common.rows.get(&job.id).cloned(),
             unrefused_copy: copies::unrefused_copy(pool, &job, &conditions).await?,

@@ -192,7 +192,7 @@ impl Record {
         Settling {
             status: Some(job.status),
             attempt: job.attempt,
-            may_lack_attempts: self.held || self.may_have_been_replaced,
+            may_lack_attempts: self.held || self.may_have_been_replaced || self.may_have_found_own_file,
             was_authorized: job.delivery_authorized_at.is_some(),
             may_have_published: family.may_have_arrived(job),
             is_corrected: self.event_of_attempt(EventKind::Corrected).is_some(),

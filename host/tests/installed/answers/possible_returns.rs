@@ -113,8 +113,7 @@ async fn a_return_that_awaits_a_decision_is_shown_on_its_job_and_its_row() -> an
         acme.run(&format!("{} waybill {command}", reader.environment())).says(0, &[POSSIBLE]).omits(&["17.50 USD"]);
     }
     acme.ok("waybill row find R-1001").omits(&[POSSIBLE]);
-    acme.explain("first").says(0, &["2 of 2 accepted, with 1 possible return", "Match or dismiss the answer"]);
-    acme.run("waybill job explain first").says(0, &["Review the answer"]);
+    acme.explain("first").says(0, &["2 of 2 accepted, with 1 possible return", "Review the answer"]);
     acme.run("waybill job answers first").says(0, &["return-1.xml", "amount differs", "R-1002", "17.50 USD"]);
     acme.run("printf 'R-1002\n' >keys; waybill row find --keys keys --destination acme").says(0, &[&id]);
     let record = &acme.ok("waybill row find R-1002 --json").json()["rows"][0]["history"][0]["unmatched"];

@@ -107,9 +107,8 @@ async fn refusing_one_copy_of_a_file_does_not_resend_its_rows_while_the_other_is
         anyhow::Ok(())
     };
     approve(&acme.create("a")).await?;
-    let code = &acme.ok("waybill job resend a --name second.csv --reason lost --json").json()["plan_code"];
-    acme.run(&format!("waybill job resend a --name third.csv --reason lost --confirm {code}"))
-        .says(4, &["PlanChanged"]);
+    acme.ok("waybill job resend a --name second.csv --reason lost");
+    acme.run("waybill job resend a --name third.csv --dry-run").says(4, &["ResendOpen"]);
     acme.until("waybill job preview a/resend-1", "second copy").await?.omits(&["in line with"]);
     let refusal = format!("{} waybill job give-up a/resend-1 --dry-run", approver.environment());
     acme.run(&refusal).says(0, &["--confirm"]).omits(&["On hold", "interrupted"]);

@@ -201,7 +201,7 @@ async fn giving_up_a_set_makes_the_rows_of_its_unsent_parts_owed_again() -> anyh
     acme.delivered("c").await?;
     assert_eq!([ids(&acme, "b-1"), ids(&acme, "c-1")], [vec![0, 3], vec![7]]);
 
-    acme.run("waybill job give-up b --rows owed --reason blocked").says(0, &["b-1.csv", "all-owed"]);
+    acme.run("waybill job give-up b --rows owed --reason blocked").says(0, &["b-1.csv", "with all its rows owed"]);
     acme.delivered("d").await?;
     assert_eq!([ids(&acme, "d-1"), ids(&acme, "d-2")], [vec![4, 5], vec![6]]);
     acme.run("waybill row resend --job b --reason discarded").says(0, &["Marked 2 rows"]);

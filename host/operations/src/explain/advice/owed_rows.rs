@@ -73,6 +73,11 @@ impl Plans<'_> {
         }
     }
 
+    pub(super) fn hint_on_invalid_rows(&self) -> Option<&'static str> {
+        let has_any = self.record.rows.as_ref().is_some_and(|rows| rows.owed.counts.contains_key(&WhyOwed::Bad));
+        has_any.then_some("`waybill row owed` lists the invalid rows and their errors.")
+    }
+
     fn advise_on_owed_rows(&self) -> Step {
         let (record, job, keyed) = (self.record, &self.record.job, &self.record.conditions.keyed);
         let has = |why| record.rows.as_ref().is_some_and(|rows| rows.owed.counts.contains_key(&why));
@@ -88,7 +93,7 @@ impl Plans<'_> {
             Some(WhyOwed::Bad) => list(
                 "Correct the invalid rows in your database, and they go into the next file. If the partner has no \
                  schedule, create a job to send them.",
-            ).with_hint(Some("`waybill row owed` lists the invalid rows and their errors.")),
+            ).with_hint(self.hint_on_invalid_rows()),
             Some(WhyOwed::Held) if keyed.filtered_queries() > 1 => self.advise_giving_up(
                 "Correct the rows that are on hold in your database. They may belong together, so all of them wait \
                  until you choose whether to send them or write them off.",

@@ -33,7 +33,7 @@ impl<'a> Plans<'a> {
         let may_copy = (is_stored && record.job.status == Status::Completed) || record.is_resend_without_name();
         let can_copy = may_copy && verbs::copy(&facts, jobs::copying(pool, record, true).await?).is_ok();
         let mut plans = Self { record, facts, retry, give_up: None, can_copy };
-        if record.may_be_given_up() || plans.has_trouble_beneath() {
+        if record.may_be_given_up() || plans.has_trouble_beneath() || !plans.facts.refused().is_empty() {
             plans.give_up = Some(Box::pin(plans.plan_give_up(pool)).await?);
         }
         Ok(plans)

@@ -83,7 +83,9 @@ impl Plans<'_> {
                 "A later file was delivered, so a retry may send an empty file. If the query still returns this job's \
                  rows, give the job up and keep its rows owed. Otherwise, change the query to return them, then retry.",
             ),
-            Need::Failure | Need::MissingParameter => self.advise_after_failure(),
+            Need::Failure | Need::MissingParameter => {
+                self.advise_after_failure().with_hint(self.hint_on_invalid_rows())
+            }
             Need::NotApproved if !self.record.was_not_approved() => self.advise_giving_up(
                 "This file cannot be rebuilt. If a corrected one is needed, send it as a new delivery. Then give this \
                  one up.",

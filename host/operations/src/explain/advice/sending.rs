@@ -101,9 +101,13 @@ impl Plans<'_> {
             && !(self.facts.is_retired || conditions.bars_replacement().is_some())
     }
 
+    /// True if the last check found no file of that name at the partner.
+    fn is_file_gone(&self) -> bool {
+        self.record.partner.seen_file.is_some_and(|seen| seen.kind == SeenKind::Nothing)
+    }
+
     pub(super) fn removal_of_refused_file(&self) -> Option<Step> {
-        let is_gone = self.record.partner.seen_file.is_some_and(|seen| seen.kind == SeenKind::Nothing);
-        (self.can_retry_refused_file() && !is_gone).then(|| {
+        (self.can_retry_refused_file() && !self.is_file_gone()).then(|| {
             Step::elsewhere(
                 "Or deliver it again under the same key: have the partner remove the file first, with everything that \
                  belongs to it (checksum, trigger, their answer), then take the next steps in this order.",
@@ -113,7 +117,8 @@ impl Plans<'_> {
 
     pub(super) fn retry_after_settling(&self) -> Option<Step> {
         let Record { job, family, conditions, .. } = self.record;
-        let action = Action::Replace { job: family.original(job).into(), file_removed: true, is_unknown: false };
+        let file_removed = !self.is_file_gone();
+        let action = Action::Replace { job: family.original(job).into(), file_removed, is_unknown: false };
         let seen = self.record.partner.seen_file.filter(|seen| seen.may_be_ours());
         let warning = seen.map_or_default(|seen| format!(" {}", seen.in_the_way()));
         let step = Step::new(action, &format!("Retry the delivery.{warning}")).when(Condition::PreviousStepDone);
@@ -130,7 +135,7 @@ impl Plans<'_> {
         let (action, instruction) = if self.may_repeat_accepted_rows() || self.facts.is_retired {
             return None;
         } else if named.replacing.has_unknown_job {
-            return (replaces_own_file && !record.is_refused()).then(|| self.replacement(true));
+            return replaces_own_file.then(|| self.replacement(true));
         } else if self.can_copy && record.is_resend_without_name() {
             let instruction = "The partner still has a file of that name. Send it again once they have removed it, or \
                  under another name.";
@@ -155,7 +160,7 @@ impl Plans<'_> {
         let Record { job, family, conditions, partner, .. } = self.record;
         let is_unsent_set = conditions.resends.is_none()
             && conditions.set.as_ref().is_some_and(|set| !set.has_begun && set.has_ended());
-        let is_gone = partner.seen_file.is_some_and(|seen| seen.kind == SeenKind::Nothing) && partner.alert.is_none();
+        let is_gone = self.is_file_gone() && partner.alert.is_none();
         let is_needed = match job.status {
             Status::Queued | Status::Running | Status::Delivering => false,
             // The ledger would leave this job's rows out of the new file.

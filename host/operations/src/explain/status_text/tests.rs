@@ -67,6 +67,7 @@ fn write_steps(page: &mut String, job: &Job, partner: &PartnerSide) {
         job: job.clone(),
         held: false,
         may_have_been_replaced: false,
+        may_have_found_own_file: false,
         purged_at: None,
         destination: None,
         zone: waybill_rules::zone::Zone::default(),

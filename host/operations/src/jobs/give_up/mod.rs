@@ -45,13 +45,12 @@ pub(crate) fn action(job: JobRef, facts: &Delivery) -> Result<Action, Obstacle> 
             plan(Some(*decision)).into_iter().flat_map(|plan| plan.steps).filter_map(|step| step.closing);
         closings.any(|closing| *decision != AllOwed || closing.decision == Some(AllOwed))
     };
-    let has_ledger = facts.files().any(|file| file.has_ledger);
     let choices: Vec<_> = [Owed, AllOwed, Held, WrittenOff].into_iter().filter(is_possible).collect();
     match plan(None) {
         Ok(plan) if plan.has(Effect::CloseProblem) => Ok(Action::Dismiss(job)),
-        Ok(_) if !has_ledger => Ok(Action::GiveUp { job, has_rows: false, choices: Vec::new() }),
+        Ok(_) => Ok(Action::GiveUp { job, has_rows: false, choices: Vec::new() }),
         Err(why) if choices.is_empty() => Err(why),
-        Ok(_) | Err(_) => Ok(Action::GiveUp { job, has_rows: !choices.is_empty(), choices }),
+        Err(_) => Ok(Action::GiveUp { job, has_rows: true, choices }),
     }
 }
 
