@@ -3,7 +3,8 @@
 use serde_json::{Map, Value};
 use uuid::Uuid;
 use waybill_operations::tenants::{self, TenantError};
-use waybill_operations::{Input, Message, OperationError, RefusalKind, destinations, ids};
+use waybill_operations::text::ids;
+use waybill_operations::{Input, Message, OperationError, RefusalKind, destinations};
 use waybill_rules::access::{AccessRole, Grants};
 use waybill_store::Pool;
 

@@ -10,7 +10,8 @@
 
 use serde_json::{Map, Value};
 use uuid::Uuid;
-use waybill_operations::{Action, Message, OperationError, destinations, ids};
+use waybill_operations::text::ids;
+use waybill_operations::{Action, Message, OperationError, destinations};
 use waybill_store::{self as store, Pool};
 
 use crate::authorize::forbidden;

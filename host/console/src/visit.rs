@@ -8,7 +8,8 @@ use waybill_api::requests::installation::{ListTenants, Tenant};
 use waybill_api::requests::job_reads::JobEvents;
 use waybill_api::{Call, Caller, Gateway, Operation, Route};
 use waybill_operations::rows::RowFilter;
-use waybill_operations::{JobRef, Message, OperationError, ids};
+use waybill_operations::text::ids;
+use waybill_operations::{JobRef, Message, OperationError};
 use waybill_rules::zone::Zone;
 
 pub(crate) type Result<T> = std::result::Result<T, OperationError>;

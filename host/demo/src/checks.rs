@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
-use waybill_operations::words;
+use waybill_operations::text::words;
 use waybill_rules::job::model::Job;
 
 use crate::installation::Installation;

@@ -4,7 +4,8 @@ use anyhow::ensure;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use uuid::Uuid;
-use waybill_operations::{JobRef, jobs, words};
+use waybill_operations::text::words;
+use waybill_operations::{JobRef, jobs};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::{EventKind, Status};
 

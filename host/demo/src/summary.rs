@@ -6,9 +6,10 @@ use anyhow::ensure;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{CellAlignment, ColumnConstraint, ContentArrangement, LineStyle, Table};
 use serde::Serialize;
+use waybill_operations::Action;
+use waybill_operations::actions::command_line;
 use waybill_operations::explain::{Line, Story};
 use waybill_operations::owed::states::Badge;
-use waybill_operations::{Action, command_line};
 
 use crate::checks::Findings;
 use crate::installation::Installation;

@@ -5,10 +5,10 @@ use waybill_rules::zone::Zone;
 use waybill_store::audit::{AuditEntry, AuditFilter, DecisionClass};
 use waybill_store::piece_content::MASK;
 
-use crate::csv;
-use crate::row_words::money;
-use crate::times::TimeRange;
-use crate::words::{bounded, counted};
+use crate::text::csv;
+use crate::text::row_words::money;
+use crate::text::times::TimeRange;
+use crate::text::words::{bounded, counted};
 
 /// The filter's name for decisions of all kinds.
 pub const DECISIONS: &str = "decisions";

@@ -5,9 +5,9 @@ use std::error::Error as _;
 use serde_json::{Map, Value};
 use waybill_store::StoreError;
 
-use crate::action::Action;
-use crate::command_line;
-use crate::message::Message;
+use crate::actions::action::Action;
+use crate::actions::command_line;
+use crate::actions::message::Message;
 
 #[derive(Debug, thiserror::Error)]
 pub enum OperationError {

@@ -23,7 +23,7 @@ pub fn choose(tenants: &[Tenant], name: Option<&str>) -> Result<Uuid, TenantErro
     let meant = |tenant: &&Tenant| {
         name.is_none_or(|name| {
             tenant.names.iter().any(|its| its.to_lowercase() == name.to_lowercase())
-                || crate::ids::begins(tenant.id, name)
+                || crate::text::ids::begins(tenant.id, name)
         })
     };
     match (tenants.iter().filter(meant).collect::<Vec<_>>().as_slice(), name) {
@@ -41,7 +41,7 @@ pub(crate) async fn name_in_commands(pool: &Pool, tenant: Uuid) -> Result<Option
     let mut rivals = waybill_store::tenant_with_namesakes(pool, tenant).await?;
     let Some(names) = rivals.iter().find(|one| one.id == tenant).map(|own| own.names.clone()) else { return Ok(None) };
     // The database may not know the case of other letters, and a name of hexadecimal digits can also begin an id.
-    if names.iter().any(|name| !name.is_ascii() || crate::ids::range(name).is_ok()) {
+    if names.iter().any(|name| !name.is_ascii() || crate::text::ids::range(name).is_ok()) {
         rivals = list(pool).await?;
     }
     let name = names.into_iter().find(|name| choose(&rivals, Some(name)) == Ok(tenant));

@@ -10,7 +10,7 @@ use waybill_api::requests::answers::{
 use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::fields::{Limit, Words};
 use waybill_operations::answers::{AnswerDetails, first_lines, part_in_words, result_of_part, state_in_words};
-use waybill_operations::words::{bounded, counted};
+use waybill_operations::text::words::{bounded, counted};
 use waybill_rules::job::status::Role;
 use waybill_store::answers::read::{AnswerPart, AnswerState, FetchedAnswer, WhyUntied};
 

@@ -80,7 +80,7 @@ pub(super) fn job_name(text: &str) -> Result<String, String> {
     // The key of a member or a resend has a slash.
     match check_delivery_key(text).or_else(|why| text.split('/').try_for_each(check_delivery_key).map_err(|_| why)) {
         Ok(()) => Ok(text.to_owned()),
-        Err(_) if waybill_operations::ids::range(text).is_ok() => Ok(text.trim().to_owned()),
+        Err(_) if waybill_operations::text::ids::range(text).is_ok() => Ok(text.trim().to_owned()),
         Err(why) => Err(format!("this is not a job id, and it is not a valid delivery key because it {why}")),
     }
 }

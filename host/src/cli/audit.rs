@@ -3,7 +3,7 @@
 use waybill_api::requests::audit::ExportAudit;
 use waybill_api::requests::fields::Limit;
 use waybill_operations::audit;
-use waybill_operations::words::bounded;
+use waybill_operations::text::words::bounded;
 
 use crate::cli::arguments::{By, Tenant, TimeZone};
 use crate::cli::backend::Backend;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use serde::Serialize;
-use waybill_operations::words::counted;
+use waybill_operations::text::words::counted;
 use waybill_service::check::{self, CheckedBundle};
 use waybill_service::config::Config;
 use waybill_store::hosts::HostRole;

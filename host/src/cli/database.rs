@@ -2,8 +2,8 @@
 
 use waybill_api::requests::database;
 use waybill_api::requests::fields::Words;
-use waybill_operations::database::Automation;
-use waybill_operations::words::counted;
+use waybill_operations::recover::database::Automation;
+use waybill_operations::text::words::counted;
 
 use crate::cli::arguments::{By, Tenant, words};
 use crate::cli::backend::Backend;

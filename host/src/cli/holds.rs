@@ -5,7 +5,7 @@ use waybill_api::requests::kept_files::RemoveKeptFile;
 use waybill_api::requests::replacements::AdoptFile;
 use waybill_api::requests::serial::{NumberDecision, ShowSerial, StateSerial};
 use waybill_operations::Action;
-use waybill_operations::command_line::command;
+use waybill_operations::actions::command_line::command;
 
 use super::arguments::{By, OneJob, Tenant, words};
 use super::backend::Backend;

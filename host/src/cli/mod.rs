@@ -46,7 +46,8 @@ use std::time::Duration;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use monitoring::{doctor, host, notify, outbox, status};
 use output::Output;
-use waybill_operations::{OperationError, RefusalKind, command_line};
+use waybill_operations::actions::command_line;
+use waybill_operations::{OperationError, RefusalKind};
 use waybill_service::config::Config;
 use waybill_store::hosts::HostRole;
 

@@ -10,8 +10,9 @@ use regex::{Captures, Regex};
 use serde_json::Value;
 use uuid::Uuid;
 use waybill_api::requests::installation::Tenant;
+use waybill_operations::actions::command_line;
 use waybill_operations::destinations::DestinationSummary;
-use waybill_operations::{OperationError, Segment, command_line};
+use waybill_operations::{OperationError, Segment};
 
 /// Matches a command that has the id of a destination or a tenant, or a phrase that mentions a tenant.
 #[expect(clippy::unwrap_used, reason = "a constant, which the tests use")]

@@ -3,9 +3,10 @@
 use serde::Serialize;
 use waybill_api::requests::answers::ListNotices;
 use waybill_api::requests::fields::Page;
+use waybill_operations::actions::command_line;
 use waybill_operations::answers::notice_in_words;
-use waybill_operations::words::bounded;
-use waybill_operations::{OperationError, RefusalKind, command_line};
+use waybill_operations::text::words::bounded;
+use waybill_operations::{OperationError, RefusalKind};
 use waybill_store::answers::notices::AnswerNotice;
 
 use super::arguments::{By, Tenant, UsageError};

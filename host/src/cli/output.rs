@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use waybill_api::requests::fields::Done;
 use waybill_operations::RefusalKind;
-use waybill_operations::command_line::document;
+use waybill_operations::actions::command_line::document;
 use waybill_rules::shown::{shown, visible_json, without_marks};
 
 use super::arguments::UsageError;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use waybill_api::requests::fields::Words;
 use waybill_api::requests::owed_rows::{BalanceRows, DecideBalancedRows, ListOwedRows};
-use waybill_operations::row_words::{OWED_COLUMNS, owed_cells};
+use waybill_operations::text::row_words::{OWED_COLUMNS, owed_cells};
 
 use super::arguments::{By, Tenant, duration, words};
 use super::backend::Backend;

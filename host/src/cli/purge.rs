@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Context;
 use serde_json::json;
 use uuid::Uuid;
-use waybill_operations::words::counted;
+use waybill_operations::text::words::counted;
 use waybill_operations::{Action, Message, OperationError};
 use waybill_store::retention::{Expiring, OwnerSession, expiring_ledgers, purge_expired, purge_history, purge_rows};
 

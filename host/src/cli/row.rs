@@ -9,9 +9,9 @@ use waybill_api::requests::fields::Words;
 use waybill_api::requests::job_reads::ShowJob;
 use waybill_api::requests::owed_rows::LookUpRows;
 use waybill_api::requests::rows::{FindRow, ReleaseRows, SkipRows};
-use waybill_operations::row_words::{LOOKED_UP_COLUMNS, looked_up_cells};
 use waybill_operations::rows::{FoundRow, MOST_KEY_BYTES, NextStep, StoryKind};
-use waybill_operations::words::{at, counted};
+use waybill_operations::text::row_words::{LOOKED_UP_COLUMNS, looked_up_cells};
+use waybill_operations::text::words::{at, counted};
 
 use super::arguments::{By, Tenant, UsageError, job_name, pair, words};
 use super::backend::Backend;

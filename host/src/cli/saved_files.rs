@@ -14,7 +14,7 @@ use tempfile::TempPath;
 use tokio::io::AsyncWriteExt as _;
 use tokio::signal::unix::{SignalKind, signal};
 use waybill_operations::jobs::kept;
-use waybill_operations::words::counted;
+use waybill_operations::text::words::counted;
 use waybill_operations::{Message, OperationError};
 use waybill_rules::job::facts::Sha256;
 

@@ -5,7 +5,8 @@ use axum::response::{AppendHeaders, IntoResponse, Response};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use waybill_operations::{Action, Message, OperationError, Refusal, RefusalKind, Segment, command_line, http};
+use waybill_operations::actions::{command_line, http};
+use waybill_operations::{Action, Message, OperationError, Refusal, RefusalKind, Segment};
 use waybill_store::StoreError;
 
 pub(crate) struct Problem(pub Box<ProblemDocument>);

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_operations::answers::{self, AnswerDetails, AnswersOfJob, TieRequest};
 use waybill_operations::jobs::with_own_file;
-use waybill_operations::words::counted;
+use waybill_operations::text::words::counted;
 use waybill_operations::{OperationError, destinations};
 use waybill_rules::access::AccessRole;
 use waybill_rules::ids::{DestinationId, TenantId};

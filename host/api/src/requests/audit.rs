@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use waybill_operations::OperationError;
 use waybill_operations::audit::{decisions_named, in_words};
-use waybill_operations::times::{self, TimeRange, TypedRange};
+use waybill_operations::text::times::{self, TimeRange, TypedRange};
 use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Role;
 use waybill_store::audit::{self, AuditEntry, AuditFilter};

@@ -5,7 +5,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_operations::recover::contradictions::objection_to_unblocking;
-use waybill_operations::{Message, OperationError, database, words};
+use waybill_operations::recover::database;
+use waybill_operations::text::words;
+use waybill_operations::{Message, OperationError};
 use waybill_rules::access::AccessRole;
 use waybill_rules::environment::Environment;
 use waybill_rules::job::status::Role;
@@ -204,6 +206,6 @@ async fn job_of_any_tenant(context: &Context, typed: &str) -> Result<Uuid> {
     if let [only] = store::list_tenants(&context.pool).await?.as_slice() {
         return Ok(waybill_operations::jobs::resolve(&context.pool, only.id, None, typed).await?.id);
     }
-    waybill_operations::ids::whole(typed)
+    waybill_operations::text::ids::whole(typed)
         .ok_or_else(|| OperationError::invalid("there are several tenants, so name the job by its whole id"))
 }

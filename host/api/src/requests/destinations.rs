@@ -3,8 +3,10 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use waybill_operations::actions::command_line;
 use waybill_operations::destinations::{DestinationSummary, SwitchRequest};
-use waybill_operations::{Action, OperationError, command_line, destination_profile, destinations, retirement};
+use waybill_operations::destinations::{destination_profile, retirement};
+use waybill_operations::{Action, OperationError, destinations};
 use waybill_rules::access::AccessRole;
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_store::retirements::{self, StillOwed};

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_operations::doctor::acknowledge::{Acknowledging, acknowledge};
 use waybill_operations::doctor::{Diagnosis, Examination};
-use waybill_operations::words::counted;
+use waybill_operations::text::words::counted;
 use waybill_rules::access::AccessRole;
 use waybill_store::hosts::{self, Host};
 use waybill_store::{self as store};

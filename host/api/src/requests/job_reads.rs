@@ -7,7 +7,8 @@ use uuid::Uuid;
 use waybill_operations::explain::{Delivery, DeliveryReceipt, Line, Story};
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::owed::states::Badge;
-use waybill_operations::{Action, JobRef, Message, OperationError, jobs, words};
+use waybill_operations::text::words;
+use waybill_operations::{Action, JobRef, Message, OperationError, jobs};
 use waybill_rules::job::status::{Role, Status};
 use waybill_store::{self as store, Timestamp};
 

@@ -3,7 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_operations::{Message, OperationError, ids, words};
+use waybill_operations::text::{ids, words};
+use waybill_operations::{Message, OperationError};
 use waybill_rules::access::AccessRole;
 use waybill_store::dead_letters::{self, OutboxEntry};
 

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use waybill_operations::owed::{attention, last_days};
-use waybill_operations::times;
+use waybill_operations::text::times;
 use waybill_rules::access::AccessRole;
 use waybill_store::{self as store};
 

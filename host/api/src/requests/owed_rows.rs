@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use waybill_operations::destinations;
 use waybill_operations::rows::{self, BalancedRows, MissedRows};
-use waybill_operations::{destinations, row_words};
+use waybill_operations::text::row_words;
 use waybill_rules::access::AccessRole;
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::status::Role;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_operations::schedules::time_since_removal;
+use waybill_operations::destinations::schedules::time_since_removal;
 use waybill_operations::{Message, OperationError, jobs};
 use waybill_rules::access::AccessRole;
 use waybill_store::schedules::{self, Closing, PeriodJob, RunWithoutJob, ScheduleState};
@@ -129,8 +129,11 @@ impl Operation for SendPeriod {
             }
         }
         let ids: Vec<_> = created.iter().map(Uuid::to_string).collect();
-        let sentence =
-            format!("Created {}: {}.", waybill_operations::words::counted(ids.len() as u64, "job"), ids.join(", "));
+        let sentence = format!(
+            "Created {}: {}.",
+            waybill_operations::text::words::counted(ids.len() as u64, "job"),
+            ids.join(", ")
+        );
         Ok(Done::new("Created", sentence, DecidedPeriods { periods: created.len(), jobs: created }))
     }
 }

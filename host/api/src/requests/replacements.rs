@@ -4,7 +4,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_operations::{JobRef, OperationError, destinations, jobs, words};
+use waybill_operations::text::words;
+use waybill_operations::{JobRef, OperationError, destinations, jobs};
 use waybill_rules::access::AccessRole;
 use waybill_store::{self as store, Timestamp};
 

@@ -9,7 +9,8 @@ use uuid::Uuid;
 use waybill_operations::rows::{
     CurrentValues, ListRequest, ListedRow, MOST_LISTED, ProblemRows, RowFilter, RowList, RowOrder, RowValues,
 };
-use waybill_operations::{OperationError, jobs, times};
+use waybill_operations::text::times;
+use waybill_operations::{OperationError, jobs};
 use waybill_rules::access::AccessRole;
 use waybill_rules::job::status::Role;
 

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use waybill_operations::rows::{
     self, FoundRow, MOST_KEY_BYTES, ReleaseRequest, ReleasedRows, RowSearch, SkipRequest, SkippedRows,
 };
-use waybill_operations::words::grouped;
+use waybill_operations::text::words::grouped;
 use waybill_operations::{Message, OperationError, destinations, jobs, partners};
 use waybill_rules::access::AccessRole;
 use waybill_rules::ids::{DestinationId, TenantId};

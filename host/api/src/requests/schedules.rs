@@ -3,8 +3,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_operations::schedules::{self, OpenPeriod};
-use waybill_operations::{Message, OperationError, destinations, words};
+use waybill_operations::destinations::schedules::{self, OpenPeriod};
+use waybill_operations::text::words;
+use waybill_operations::{Message, OperationError, destinations};
 use waybill_rules::access::AccessRole;
 use waybill_rules::calendar::OnDayOff;
 use waybill_store::scheduled_jobs::OutdatedJob;

@@ -5,9 +5,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
+use waybill_operations::actions::command_line;
 use waybill_operations::explain::{DeliveryState, Record};
+use waybill_operations::text::words;
 use waybill_operations::verbs::{refusal, wording};
-use waybill_operations::{Action, JobRef, Message, OperationError, command_line, jobs, words};
+use waybill_operations::{Action, JobRef, Message, OperationError, jobs};
 use waybill_rules::verbs::{Obstacle, Plan, Step};
 use waybill_store::audit;
 

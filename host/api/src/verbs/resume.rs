@@ -4,8 +4,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use uuid::Uuid;
+use waybill_operations::destinations::destination_profile;
 use waybill_operations::verbs::wording;
-use waybill_operations::{Input, Message, OperationError, destination_profile, destinations, server_check};
+use waybill_operations::{Input, Message, OperationError, destinations, server_check};
 use waybill_rules::access::AccessRole;
 use waybill_rules::ids::DestinationId;
 use waybill_rules::job::read_back;
@@ -226,7 +227,7 @@ async fn check(context: &Context, destination: Uuid, was_source_refused: bool) -
         Err(OperationError::Refused(refusal)) => {
             return Ok(format!(
                 "The destination was not checked: {}",
-                waybill_operations::command_line::message(&refusal.message)
+                waybill_operations::actions::command_line::message(&refusal.message)
             ));
         }
         answer => serde_json::from_value(answer?)?,

@@ -10,9 +10,9 @@ use waybill_api::requests::fields::Limit;
 use waybill_operations::answers::{
     AnswerDetails, first_lines, notice_in_words, part_in_words, result_of_part, state_in_words,
 };
-use waybill_operations::destination_profile::DestinationProfile;
+use waybill_operations::destinations::destination_profile::DestinationProfile;
 use waybill_operations::jobs::JobSummary;
-use waybill_operations::words::counted;
+use waybill_operations::text::words::counted;
 use waybill_rules::ids::DestinationId;
 use waybill_store::answers::notices::AnswerNotice;
 use waybill_store::answers::read::{AnswerPart, AnswerState, FetchedAnswer};

@@ -6,8 +6,8 @@ use serde_json::json;
 use waybill_api::requests::kept_files::PreviewKeptFile;
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::jobs::kept::{Comparison, Previews, RowChangeKind, RowChanges, caption};
-use waybill_operations::row_words::money;
-use waybill_operations::words::{bounded, counted};
+use waybill_operations::text::row_words::money;
+use waybill_operations::text::words::{bounded, counted};
 use waybill_store::rows::of_job::AmountSum;
 use waybill_store::statements::Figures;
 

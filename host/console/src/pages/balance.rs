@@ -2,8 +2,8 @@
 //! database found.
 
 use maud::{Html, html};
-use waybill_operations::row_words;
-use waybill_operations::words::counted;
+use waybill_operations::text::row_words;
+use waybill_operations::text::words::counted;
 use waybill_store::rows::owed::{BalanceFigures, RecordSummary, RowStanding};
 
 use crate::visit::Visit;

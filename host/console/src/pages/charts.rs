@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use maud::{Html, html};
 use waybill_api::requests::overview::{Period, ShowStatistics};
 use waybill_operations::jobs::search::for_states;
-use waybill_operations::words::counted;
+use waybill_operations::text::words::counted;
 use waybill_rules::status::delivery::DeliveryStatus::{
     self, Closed, Delivered, Disputed, Failed, Incomplete, NeedsApproval, OutcomeUnknown, Overdue, Refused, Sending,
     Waiting,

@@ -9,7 +9,7 @@ use waybill_api::requests::fields::{self, Limit};
 use waybill_api::requests::owed::{ShowAttention, ShowDay};
 use waybill_operations::owed::day::Day;
 use waybill_operations::owed::states::{Badge, FileState, reason, tone_of_day};
-use waybill_operations::words::counted;
+use waybill_operations::text::words::counted;
 use waybill_store::Timestamp;
 use waybill_store::owed::days::DueFile;
 

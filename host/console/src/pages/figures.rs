@@ -3,8 +3,8 @@
 use maud::{Html, html};
 use waybill_api::requests::row_lists::ListRefusedRows;
 use waybill_operations::explain::Story;
-use waybill_operations::figures::Figure;
-use waybill_operations::row_words::amounts;
+use waybill_operations::text::figures::Figure;
+use waybill_operations::text::row_words::amounts;
 use waybill_rules::answers::AnswerResult;
 use waybill_store::answers::summaries::Standing;
 use waybill_store::rows::figures::RefusalFigure;

@@ -3,13 +3,14 @@
 use maud::{Html, html};
 use waybill_api::requests::destinations::{ListDestinations, ShowDestination};
 use waybill_api::requests::job_reads::{DownloadHistory, ExplainJob, JobHistory, ListJobs};
-use waybill_operations::destination_profile::DestinationProfile;
+use waybill_operations::answers::standing;
+use waybill_operations::destinations::destination_profile::DestinationProfile;
 use waybill_operations::explain::{DeliveryReceipt, Line, Story, note_on_total};
-use waybill_operations::figures::Figure;
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::owed::states::{Badge, Tone};
-use waybill_operations::words::{counted, without_commands};
-use waybill_operations::{decisions, row_words, standing, titles};
+use waybill_operations::text::figures::Figure;
+use waybill_operations::text::words::{counted, without_commands};
+use waybill_operations::text::{decisions, row_words, titles};
 use waybill_rules::zone::Zone;
 use waybill_store::decisions::Decision;
 use waybill_store::rows::figures::RefusalFigure;

@@ -1,7 +1,7 @@
 //! The line of steps on a job's page: built, approved, delivered, accepted. It has only the steps that apply.
 
 use maud::{Html, html};
-use waybill_operations::destination_profile::DestinationProfile;
+use waybill_operations::destinations::destination_profile::DestinationProfile;
 use waybill_operations::explain::{DeliveryState, Story};
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::owed::states::Tone;

@@ -12,7 +12,7 @@ use waybill_operations::destinations::DestinationSummary;
 use waybill_operations::explain::PartnerAnswer;
 use waybill_operations::jobs::{JobSummary, search};
 use waybill_operations::owed::states::{Badge, detail_of_job};
-use waybill_operations::words::bounded;
+use waybill_operations::text::words::bounded;
 
 use super::row_list::{self, Found};
 use crate::layout::Page;

@@ -8,7 +8,7 @@ use waybill_api::requests::kept_files::{DownloadKeptFile, PreviewKeptFile, Remov
 use waybill_api::verbs::Resend;
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::jobs::kept::KeptFileSummary;
-use waybill_operations::words::sentence;
+use waybill_operations::text::words::sentence;
 use waybill_rules::access::AccessRole;
 
 use crate::visit::Visit;

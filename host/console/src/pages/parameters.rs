@@ -1,7 +1,7 @@
 //! The fields in which a person gives the parameters of a destination's query.
 
 use maud::{Html, html};
-use waybill_operations::destination_profile::DestinationProfile;
+use waybill_operations::destinations::destination_profile::DestinationProfile;
 use waybill_rules::schedule::PERIOD;
 
 /// The parameters that a job's query uses.

@@ -9,10 +9,10 @@ use waybill_api::requests::job_reads::ListJobs;
 use waybill_api::requests::owed::{ShowAttention, ShowLastDays};
 use waybill_api::requests::owed_rows::BalanceRows;
 use waybill_api::requests::schedules::{ListSchedules, ScheduleSummary};
-use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::destinations::RETIRED;
+use waybill_operations::destinations::destination_profile::DestinationProfile;
 use waybill_operations::owed::last_days::LastDays;
-use waybill_operations::words::sentence;
+use waybill_operations::text::words::sentence;
 use waybill_rules::attention::AttentionKind;
 
 use super::{answers, attention, partner_actions as actions, partner_setup, rows, schedules};

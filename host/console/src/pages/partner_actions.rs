@@ -8,7 +8,7 @@ use waybill_api::requests::periods::RunNow;
 use waybill_api::requests::schedules::ScheduleSummary;
 use waybill_api::verbs::Resume;
 use waybill_operations::OperationError;
-use waybill_operations::destination_profile::DestinationProfile;
+use waybill_operations::destinations::destination_profile::DestinationProfile;
 use waybill_operations::destinations::{DISABLED, NEEDS_ATTENTION, RETIRED};
 
 use super::parameters;

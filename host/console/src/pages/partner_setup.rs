@@ -7,9 +7,9 @@ use serde_json::json;
 use waybill_api::requests::partners::ShowSetup;
 use waybill_api::requests::replacements::{GiveStandingOrder, ShowStandingOrder};
 use waybill_api::requests::serial::{SerialCounter, ShowSerial, StateSerial};
-use waybill_operations::destination_profile::DestinationProfile;
+use waybill_operations::destinations::destination_profile::DestinationProfile;
 use waybill_operations::partners::{DestinationSetup, KeyFacts, KeyPurpose};
-use waybill_operations::words::{counted, sentence};
+use waybill_operations::text::words::{counted, sentence};
 use waybill_operations::{Message, OperationError};
 
 use super::partner_actions as actions;

@@ -13,7 +13,7 @@ use waybill_operations::destinations::{DestinationSummary, RETIRED};
 use waybill_operations::owed::inbox::{About, Item};
 use waybill_operations::owed::last_days::LastDays;
 use waybill_operations::partners::PartnerSummary;
-use waybill_operations::words::counted;
+use waybill_operations::text::words::counted;
 use waybill_rules::attention::AttentionKind;
 use waybill_store::hosts::HostRole;
 

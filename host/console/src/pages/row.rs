@@ -7,8 +7,8 @@ use waybill_api::requests::rows::{FindRow, FoundRows};
 use waybill_operations::rows::{
     CurrentValues, FoundRow, NextStep, RESTRICTED_VALUES, RowOutcome, StoryEntry, StoryKind,
 };
-use waybill_operations::titles::DEFAULT_QUERY;
-use waybill_operations::words::bounded;
+use waybill_operations::text::titles::DEFAULT_QUERY;
+use waybill_operations::text::words::bounded;
 use waybill_operations::{Message, OperationError};
 
 use super::row_table;

@@ -6,12 +6,13 @@ use uuid::Uuid;
 use waybill_api::requests::owed::DismissJobs;
 use waybill_api::requests::row_lists::ReadRowValues;
 use waybill_api::verbs::{GiveUp, Retry};
-use waybill_operations::row_words::{money, why_owed};
+use waybill_operations::Refusal;
+use waybill_operations::actions::command_line;
 use waybill_operations::rows::{
     CurrentValues, ListedRow, MOST_SELECTED, RowFilter, RowList, RowOutcome, RowsTable, TableLine,
 };
-use waybill_operations::words::{bounded, counted, sentence};
-use waybill_operations::{Refusal, command_line};
+use waybill_operations::text::row_words::{money, why_owed};
+use waybill_operations::text::words::{bounded, counted, sentence};
 use waybill_rules::access::AccessRole;
 use waybill_store::answers::read::RefusalDecision;
 

@@ -6,8 +6,8 @@ use uuid::Uuid;
 use waybill_api::requests::owed_rows::{BalanceRows, DecideBalancedRows, ListOwedRows, LookUpRows};
 use waybill_api::requests::rows::{ReleaseRows, SkipRows};
 use waybill_api::verbs::{GiveUp, Resume};
-use waybill_operations::destination_profile::DestinationProfile;
 use waybill_operations::destinations::RETIRED;
+use waybill_operations::destinations::destination_profile::DestinationProfile;
 use waybill_rules::access::AccessRole;
 use waybill_rules::rows::RowsWait;
 use waybill_rules::verbs::RowsDecision;
@@ -57,7 +57,7 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Html {
     .with(anyway());
     let confirm = match profile.rows_question().filter(|_| profile.rows_wait.is_some_and(RowsWait::is_question)) {
         Some(question) => Form::new::<Resume>("Answer the question", known())
-            .means(&waybill_operations::words::without_commands(&question))
+            .means(&waybill_operations::text::words::without_commands(&question))
             .with(choice("answer", "Answer", &[("yes", "Yes: keep the ledger"), ("no", "No: start a new ledger")]))
             .reason(),
         None => confirm,

@@ -4,8 +4,8 @@ use maud::{Html, html};
 use serde_json::json;
 use waybill_api::requests::periods::{ApproveQuery, SendPeriod, SkipPeriod};
 use waybill_api::requests::schedules::{AllowOverlap, ResumeSchedule, ScheduleSummary};
-use waybill_operations::schedules::{Cause, OpenPeriod};
-use waybill_operations::words::sentence;
+use waybill_operations::destinations::schedules::{Cause, OpenPeriod};
+use waybill_operations::text::words::sentence;
 
 use crate::visit::Visit;
 use crate::widgets::form::{Form, optional};

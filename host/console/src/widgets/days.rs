@@ -4,7 +4,7 @@ use maud::{Html, html};
 use uuid::Uuid;
 use waybill_operations::owed::last_days::LastDays;
 use waybill_operations::owed::states::{Badge, Tone, Verdict, tone_of_day};
-use waybill_operations::titles;
+use waybill_operations::text::titles;
 use waybill_store::Timestamp;
 
 use crate::visit::Visit;

@@ -11,7 +11,7 @@ pub mod text;
 use maud::{Html, html};
 use waybill_operations::destinations::{DISABLED, status_word};
 use waybill_operations::owed::states::Badge;
-use waybill_operations::words::sentence;
+use waybill_operations::text::words::sentence;
 use waybill_remote::{Finding, FindingStatus};
 
 use crate::visit::{Result, Visit};

@@ -2,7 +2,8 @@
 
 use maud::{Html, html};
 use waybill_api::requests::fields::{Limit, Page};
-use waybill_operations::{OperationError, csv};
+use waybill_operations::OperationError;
+use waybill_operations::text::csv;
 use waybill_rules::shown::{shown, visible};
 use waybill_store::Timestamp;
 

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use maud::{Html, html};
 use regex::Regex;
-pub use waybill_operations::words::grouped as number;
+pub use waybill_operations::text::words::grouped as number;
 use waybill_operations::{Action, Input, OperationError, Refusal, RefusalKind, Segment};
 use waybill_rules::zone::Zone;
 use waybill_store::Timestamp;

@@ -12,12 +12,13 @@ use waybill_store::Pool;
 use waybill_store::answers::adding::{self, AddOutcome, NamedAnswer, NewAnswer, RefusedRow};
 use waybill_uploads::{Content, UploadError, Uploads};
 
-use crate::action::JobRef;
+use crate::actions::action::JobRef;
+use crate::actions::message::Message;
+use crate::answers::standing::{Standings, sentences};
 use crate::error::{OperationError, RefusalKind};
-use crate::message::Message;
-use crate::standing::{Standings, sentences};
-use crate::words::bounded;
-use crate::{ids, jobs, rows};
+use crate::text::ids;
+use crate::text::words::bounded;
+use crate::{jobs, rows};
 
 /// The name of an answer that a person has recorded. Its content is what they stated.
 const STATEMENT: &str = "statement.json";

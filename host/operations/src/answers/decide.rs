@@ -9,11 +9,11 @@ use waybill_store::answers::decisions::{self, DismissOutcome, Tie, TieOutcome};
 use waybill_store::answers::read;
 
 use super::read::find;
-use crate::action::{Action, JobRef};
+use crate::actions::action::{Action, JobRef};
+use crate::actions::message::Message;
+use crate::answers::standing::{Standings, sentences};
 use crate::error::OperationError;
 use crate::jobs;
-use crate::message::Message;
-use crate::standing::{Standings, sentences};
 
 #[derive(Debug)]
 pub struct TieRequest<'a> {

@@ -10,7 +10,7 @@ use waybill_store::answers::read::{self, LastRound};
 use waybill_store::{Pool, Timestamp};
 
 use crate::error::OperationError;
-use crate::words::{at, period, sentence};
+use crate::text::words::{at, period, sentence};
 
 /// What `[answers]` says, and how the partner's folder was listed last.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]

@@ -7,6 +7,7 @@ mod add;
 mod decide;
 mod folder;
 mod read;
+pub mod standing;
 mod wording;
 
 pub use add::{AddedAnswer, AnswerAddition, StatedAnswer};

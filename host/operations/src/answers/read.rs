@@ -11,13 +11,14 @@ use waybill_store::answers::summaries::Standing;
 use waybill_uploads::Uploads;
 
 use super::wording::{WORDS, state_in_words};
-use crate::action::JobRef;
+use crate::actions::action::JobRef;
+use crate::actions::message::Message;
+use crate::answers::standing::{Standings, sentences};
 use crate::error::OperationError;
+use crate::jobs;
 use crate::jobs::kept::{self, Download};
-use crate::message::Message;
-use crate::standing::{Standings, sentences};
-use crate::words::bounded;
-use crate::{ids, jobs};
+use crate::text::ids;
+use crate::text::words::bounded;
 
 /// The most parts of an answer, or answers to a job, that are listed.
 const MOST_LISTED: u16 = 500;

@@ -7,8 +7,8 @@ use waybill_store::answers::read::{
     AnswerPart, AnswerState, FetchedAnswer, RefusalDecision, RowVerdict, VerdictSubject, WhyUntied,
 };
 
-use crate::standing::result_in_words;
-use crate::words::{bounded, counted, grouped, sentence, stopped};
+use crate::answers::standing::result_in_words;
+use crate::text::words::{bounded, counted, grouped, sentence, stopped};
 
 /// The most characters that are quoted from a partner or a person.
 pub(super) const WORDS: usize = 200;

@@ -7,8 +7,8 @@ use waybill_store::Pool;
 use waybill_store::owed::findings;
 
 use super::diagnosis::Diagnosis;
+use crate::actions::message::Message;
 use crate::error::OperationError;
-use crate::message::Message;
 
 /// How long a permanent snooze is stored as lasting.
 const PERMANENTLY: Duration = Duration::from_hours(2000 * 366 * 24);

@@ -14,7 +14,7 @@ pub(crate) const MOVE_THE_FAILURES: &str = "After each of these states, the rows
 
 fn detail(RowNote { check, detail, .. }: &RowNote) -> String {
     match check {
-        AttentionKind::RowsToFollow => format!("owed rows{}", crate::titles::of_query(detail)),
+        AttentionKind::RowsToFollow => format!("owed rows{}", crate::text::titles::of_query(detail)),
         _ => detail.clone(),
     }
 }

@@ -11,7 +11,7 @@ use waybill_store::versions::{self, Disagreement};
 use waybill_store::{Pool, StoreError};
 
 use super::diagnosis::{Diagnosis, Finding, check, check_at};
-use crate::schedules::{self, Cause};
+use crate::destinations::schedules::{self, Cause};
 
 #[derive(Default)]
 pub(super) struct SchedulesAndVersions {

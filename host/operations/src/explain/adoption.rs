@@ -5,8 +5,8 @@ use waybill_store::adopted_files::BlockingFile;
 
 use super::family::Family;
 use super::step::Step;
-use crate::action::Action;
-use crate::words::at;
+use crate::actions::action::Action;
+use crate::text::words::at;
 
 pub(crate) const OVERTAKEN: &str =
     "A later job has since delivered a file with that name, so a retry would overwrite it with older data.";

@@ -10,7 +10,7 @@ use waybill_store::owed::problems::ProblemOfDelivery;
 
 use super::evidence::evidence;
 use super::step::Step;
-use crate::words::{bounded, stopped};
+use crate::text::words::{bounded, stopped};
 
 /// The most characters that are quoted from a server.
 const WORDS: usize = 400;

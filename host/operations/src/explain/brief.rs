@@ -18,8 +18,8 @@ use super::partner_side::{AnswerKind, Awaited, SeenFile};
 use super::receipt::DeliveryReceipt;
 use super::sending::Sending;
 use super::{Record, file_set, kept_file};
-use crate::titles;
-use crate::words::{at, bounded, day_and_time, is_generated_key, shortened, stopped, without_commands};
+use crate::text::titles;
+use crate::text::words::{at, bounded, day_and_time, is_generated_key, shortened, stopped, without_commands};
 
 /// Most characters of a file's name or a delivery key.
 const NAME: usize = 200;
@@ -224,7 +224,7 @@ fn reasons(record: &Record) -> Vec<String> {
         }),
         partner.alert.as_ref().map(Alert::in_short),
         partner.awaited.map(Awaited::sentence),
-        partner.standing.as_ref().and_then(crate::standing::remark_on_unmatched),
+        partner.standing.as_ref().and_then(crate::answers::standing::remark_on_unmatched),
         partner
             .seen_file
             .filter(|seen| partner.seen_since && !is_unknown && seen.may_be_ours())

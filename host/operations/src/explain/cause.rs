@@ -20,7 +20,7 @@ use super::error_text;
 use super::evidence::{STORED_WITH_AN_ERROR, conclusion, conclusion_in_words, evidence, is_stored_with_an_error, text};
 use super::family::concludes;
 use super::partner_side::{AnswerKind, PartnerAnswer};
-use crate::words::{shortened, stopped};
+use crate::text::words::{shortened, stopped};
 
 /// The most words that are quoted from a person, a partner or a server.
 const MOST_WORDS: usize = 20;

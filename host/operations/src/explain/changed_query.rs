@@ -6,7 +6,7 @@ use waybill_store::scheduled_jobs::{self, BoundQueries};
 use waybill_store::{Pool, StoreError};
 
 use super::step::Step;
-use crate::action::Action;
+use crate::actions::action::Action;
 
 #[derive(Debug)]
 pub(super) struct ChangedQuery(BoundQueries);

@@ -7,7 +7,7 @@ use waybill_rules::job::status::Status;
 use waybill_rules::policy::Conditions;
 
 use super::{file_set, kept_file};
-use crate::words::at;
+use crate::text::words::at;
 
 /// Sentences that follow the job's status.
 pub(super) fn remarks(job: &Job, conditions: &Conditions) -> impl Iterator<Item = String> {

@@ -8,7 +8,7 @@ use waybill_rules::stored_text::{
     parse_unfilled_placeholder,
 };
 
-use crate::words::{sentence, shortened};
+use crate::text::words::{sentence, shortened};
 
 /// The most words that a short sentence quotes from an error.
 const MOST_WORDS: usize = 28;

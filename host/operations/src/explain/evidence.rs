@@ -17,7 +17,7 @@ use waybill_rules::stored_text::quotes_a_reply;
 use waybill_store::AttemptEvent;
 
 use super::error_text;
-use crate::words::{bounded, joined, quoted, short};
+use crate::text::words::{bounded, joined, quoted, short};
 
 /// The most characters that are quoted from a server or a plugin.
 const WORDS: usize = 200;

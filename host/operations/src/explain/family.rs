@@ -21,8 +21,8 @@ use waybill_store::{
 };
 
 use super::partner_side::{PartnerAnswer, SeenFile, SeenKind};
-use crate::standing::Standings;
-use crate::words::quoted;
+use crate::answers::standing::Standings;
+use crate::text::words::quoted;
 
 /// An original and its replacements, newest first, with what happened to each.
 #[derive(Debug, Default)]

@@ -11,7 +11,7 @@ use waybill_store::owed::problems::ProblemOfDelivery;
 
 use super::Record;
 use super::alert::is_about_changed_file;
-use crate::words::quoted;
+use crate::text::words::quoted;
 
 /// The most characters of a name or a key.
 const NAME: usize = 200;

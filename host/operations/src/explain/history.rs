@@ -10,8 +10,8 @@ use super::evidence::text;
 use super::family::concludes;
 use super::timeline::WORDS;
 use super::{Line, Record};
-use crate::decisions;
-use crate::words::{quoted, stopped};
+use crate::text::decisions;
+use crate::text::words::{quoted, stopped};
 
 /// `full` is the job's full timeline, and `decisions` are those about all jobs of its delivery.
 pub(super) fn lines(record: &Record, full: &[Line], decisions: &[Decision]) -> Vec<Line> {

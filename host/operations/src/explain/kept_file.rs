@@ -10,7 +10,7 @@ use waybill_rules::stored_text::SAME_CONTENT;
 use super::family::Family;
 use super::sending::Sending;
 use super::step::Consequence;
-use crate::words::{bounded, counted, quoted, shortened, stopped};
+use crate::text::words::{bounded, counted, quoted, shortened, stopped};
 
 /// The most characters of a name or a key.
 const NAME: usize = 200;

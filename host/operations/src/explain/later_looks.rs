@@ -10,7 +10,7 @@ use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_store::{self as store, ComingLook, LaterLooks, Pool, StoreError, Timestamp};
 
-use crate::words::{at, counted};
+use crate::text::words::{at, counted};
 
 /// When a host checks the partner's server again.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

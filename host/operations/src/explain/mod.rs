@@ -114,9 +114,9 @@ use self::queue_reason::{QueueReason, Returned};
 use self::sending::Sending;
 use self::situation::Stage;
 use self::trigger::Unconfirmed;
-use crate::action::Action;
-use crate::standing;
-use crate::waiting::{JobWaits, Wait};
+use crate::actions::action::Action;
+use crate::answers::standing;
+use crate::jobs::waiting::{JobWaits, Wait};
 
 /// The explanation of a job.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -191,7 +191,6 @@ pub struct Record {
     /// True if the job has not ended, and waits for a person after a restore or failover.
     pub held: bool,
     may_have_been_replaced: bool,
-    may_have_found_own_file: bool,
     purged_at: Option<store::Timestamp>,
     destination: Option<DestinationState>,
     /// The destination's time zone, or UTC.

@@ -9,10 +9,10 @@ use waybill_store::answers::summaries::Standing;
 use super::family::Family;
 use super::partner_side::AnswerKind;
 use super::step::Step;
-use crate::action::Action;
+use crate::actions::action::Action;
+use crate::actions::message::Message;
+use crate::answers::standing::{AFTER_A_LOSS, has_accepted, has_all_rows_accepted};
 use crate::error::OperationError;
-use crate::message::Message;
-use crate::standing::{AFTER_A_LOSS, has_accepted, has_all_rows_accepted};
 
 /// The one thing to do. `None` once all refused rows are marked to be sent again.
 pub(super) fn remedy(job: &Job, standing: Option<&Standing>) -> Option<Step> {

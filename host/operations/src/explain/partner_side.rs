@@ -22,7 +22,7 @@ use waybill_store::{AttemptEvent, LaterLooks, Timestamp};
 use super::alert::Alert;
 use super::evidence::evidence;
 use super::trigger::Unconfirmed;
-use crate::words::{at, bounded, period, quoted};
+use crate::text::words::{at, bounded, period, quoted};
 
 /// Most characters of the name of a partner's file.
 const NAME: usize = 200;

@@ -11,11 +11,11 @@ use waybill_store::owed::problems::FileState;
 use waybill_store::rows::of_job::FateOfRows;
 
 use super::{Record, cause, rows};
+use crate::actions::message::Message;
 use crate::error::OperationError;
-use crate::message::Message;
-use crate::titles;
+use crate::text::titles;
+use crate::text::words::{counted, quoted};
 use crate::verbs::wording;
-use crate::words::{counted, quoted};
 
 /// The most characters of a key.
 const NAME: usize = 200;

@@ -7,7 +7,7 @@ use waybill_rules::zone::Zone;
 use super::Story;
 use super::receipt::DeliveryReceipt;
 use super::timeline::Line;
-use crate::words::{is_generated_key, with_times_in};
+use crate::text::words::{is_generated_key, with_times_in};
 
 impl Story {
     /// The headline, the notes and the recommended action.
@@ -40,8 +40,10 @@ impl Story {
     /// The headline, the whole status, every possible step, and the timeline. `state` is the heading's name for the state.
     pub fn in_full(&self, state: &str) -> String {
         let checked = self.later_looks.as_ref().map_or_default(|looks| format!(" {}", looks.text));
-        let decided =
-            self.last_decision.as_ref().map(|last| format!("\n\nLast decision: {}", crate::decisions::in_words(last)));
+        let decided = self
+            .last_decision
+            .as_ref()
+            .map(|last| format!("\n\nLast decision: {}", crate::text::decisions::in_words(last)));
         let decided = decided.unwrap_or_default();
         let mut lines = vec![
             self.headline.clone(),

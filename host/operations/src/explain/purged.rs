@@ -4,7 +4,7 @@ use waybill_rules::job::model::Job;
 use waybill_store::Timestamp;
 
 use super::delivery::{Delivery, DeliveryState};
-use crate::words::state;
+use crate::text::words::state;
 
 pub(crate) fn status(at: Timestamp) -> String {
     format!(

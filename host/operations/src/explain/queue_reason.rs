@@ -12,9 +12,11 @@ use waybill_rules::shown::literal;
 use waybill_store::{AttemptEvent, DestinationState};
 
 use super::error_text;
-use crate::command_line::resume;
-use crate::waiting::JobWaits;
-use crate::words::{at, bounded, is_generated_key, quoted, shortened, stopped, why_unreachable, without_commands};
+use crate::actions::command_line::resume;
+use crate::jobs::waiting::JobWaits;
+use crate::text::words::{
+    at, bounded, is_generated_key, quoted, shortened, stopped, why_unreachable, without_commands,
+};
 
 /// The most characters that are quoted from a person or a server.
 const WORDS: usize = 400;

@@ -19,8 +19,8 @@ use super::alert::Alert;
 use super::changed_query::ChangedQuery;
 use super::{Family, Record, conditions, copies, file_set, held, queue_reason, read_partner_side, rows};
 use crate::destinations::{disabled_by, is_retired};
+use crate::jobs::waiting::waits_of;
 use crate::tenants;
-use crate::waiting::waits_of;
 
 /// The facts that are read for all jobs at once.
 struct Common {
@@ -126,7 +126,6 @@ impl Record {
             held,
             ruled: queue_reason::ruled(&waits, destination.as_ref().map_or("", |state| &state.name)),
             may_have_been_replaced: held::may_have_been_replaced(pool, &job).await?,
-            may_have_found_own_file: held::may_have_found_own_file(pool, &job).await?,
             problem,
             rows: common.rows.get(&job.id).cloned(),
             unrefused_copy: copies::unrefused_copy(pool, &job, &conditions).await?,

@@ -24,8 +24,9 @@ use super::kept_file;
 use super::partner_side::{AnswerKind, Awaited, PartnerAnswer};
 use super::sending::Sending;
 use super::status_text::because;
-use crate::words::{bounded, counted, day_and_time, grouped, shortened, with_times_in};
-use crate::{standing, titles};
+use crate::answers::standing;
+use crate::text::titles;
+use crate::text::words::{bounded, counted, day_and_time, grouped, shortened, with_times_in};
 
 /// Most characters of a file's name or a delivery key.
 const NAME: usize = 400;
@@ -258,7 +259,7 @@ impl DeliveryReceipt {
         let of_last = if self.files.is_empty() { "" } else { "Last file: " };
         let outcome = [
             ("Rows", rows_of(&self.files).or(self.rows).map(grouped)),
-            ("Amount", crate::row_words::sums(&self.sums, self.standing.as_ref())),
+            ("Amount", crate::text::row_words::sums(&self.sums, self.standing.as_ref())),
             ("Approved", self.approved_by.as_ref().map(approved)),
             ("Settings signed by", (!self.settings_signed_by.is_empty()).then(|| self.settings_signed_by.join(", "))),
             ("Evidence", self.evidence.as_ref().map(|evidence| format!("{of_last}{evidence}"))),

@@ -6,7 +6,7 @@ use waybill_store::{ComingLook, Pool, StoreError};
 
 use super::partner_side::SeenKind;
 use super::{Record, Story};
-use crate::words::{at, quoted};
+use crate::text::words::{at, quoted};
 
 impl Story {
     pub(super) async fn add_requests(&mut self, pool: &Pool, record: &Record) -> Result<(), StoreError> {

@@ -11,7 +11,7 @@ use waybill_store::AttemptEvent;
 use super::evidence::evidence;
 use super::evidence::text;
 use super::family::concludes;
-use crate::words::{bounded, counted, day_and_time};
+use crate::text::words::{bounded, counted, day_and_time};
 
 /// Most characters of a folder or a server's address.
 const PLACE: usize = 400;

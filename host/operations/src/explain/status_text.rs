@@ -18,7 +18,7 @@ use super::family::{Beside, Key, concludes};
 use super::partner_side::{AnswerKind, PartnerAnswer, PartnerSide, SeenFile};
 use super::queue_reason::QueueReason;
 use super::trigger::Unconfirmed;
-use crate::words::{at, bounded, period, quoted, sentence, stopped};
+use crate::text::words::{at, bounded, period, quoted, sentence, stopped};
 
 /// The most characters that are quoted from a person.
 const WORDS: usize = 400;

@@ -3,8 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::action::Action;
-use crate::command_line;
+use crate::actions::action::Action;
+use crate::actions::command_line;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
@@ -77,10 +77,10 @@ pub struct OfferedStep {
     pub request: Option<String>,
     /// The action as a request, if it is one of the verbs.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub verb: Option<crate::http::VerbRequest>,
+    pub verb: Option<crate::actions::http::VerbRequest>,
     /// What the person has to add.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub asks_for: Option<Vec<crate::action::Input>>,
+    pub asks_for: Option<Vec<crate::actions::action::Input>>,
 }
 
 impl From<Step> for OfferedStep {
@@ -88,9 +88,9 @@ impl From<Step> for OfferedStep {
         Self {
             means: step.sentence(),
             command: step.action.as_ref().map(command_line::command),
-            request: step.action.as_ref().map(crate::http::request),
+            request: step.action.as_ref().map(crate::actions::http::request),
             asks_for: step.action.as_ref().map(Action::asks_for),
-            verb: step.action.as_ref().and_then(crate::http::verb_request),
+            verb: step.action.as_ref().and_then(crate::actions::http::verb_request),
             hint: step.hint,
             condition: step.condition,
             consequences: step.consequences,

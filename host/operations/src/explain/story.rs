@@ -8,10 +8,10 @@ use super::{
     DeliveryReceipt, LooksInWords, Record, Story, advice, brief, conditions, family, file_set, held, pieces, purged,
     rows, status_text,
 };
-use crate::action::JobRef;
+use crate::actions::action::JobRef;
 use crate::error::OperationError;
 use crate::jobs;
-use crate::words::state;
+use crate::text::words::state;
 
 impl Story {
     pub async fn read(pool: &Pool, job: JobRef) -> Result<Self, OperationError> {

@@ -11,7 +11,7 @@ use waybill_store::{AttemptEvent, RecordedCancellation, RecordedEdit, Timestamp}
 use super::error_text;
 use super::evidence::{form_in_words, of_document};
 use super::status_text::{cancellation, grounds, why_exhausted};
-use crate::words::{bounded, quoted, short, stopped};
+use crate::text::words::{bounded, quoted, short, stopped};
 
 /// Most characters of one text of a person, a plugin or a server.
 pub(super) const WORDS: usize = 400;
@@ -134,7 +134,7 @@ fn of_event(event: &AttemptEvent) -> String {
             let bytes = bytes.map_or_else(|| "an unknown number of".to_owned(), |bytes| bytes.to_string());
             let rows = detail
                 .and_then(|detail| detail.get("rows")?.as_u64())
-                .map_or_default(|rows| format!(", {}", crate::words::counted(rows, "row")));
+                .map_or_default(|rows| format!(", {}", crate::text::words::counted(rows, "row")));
             format!(
                 "Delivery was authorized: {}, {bytes} bytes, SHA-256 {}{rows}. From here on, it is too late to cancel.",
                 literal(&text("/expected/name")),

@@ -12,7 +12,7 @@ use waybill_rules::job::verdict::WhyUnknown;
 use waybill_store::AttemptEvent;
 
 use super::evidence::{answered, conclusion, contract, evidence};
-use crate::words::bounded;
+use crate::text::words::bounded;
 
 /// Most characters of a file's name.
 const NAME: usize = 200;

@@ -124,7 +124,9 @@ impl Record {
             // Nobody knows which rows a builder has dropped, so no selection has them.
             rows.stuck.count += if selected.is_none() { known.owed.dropped } else { 0 };
         }
-        Ok(self.file_with(terms, rows, may_end && held::history_unknown(pool, job).await?))
+        let mut file = self.file_with(terms, rows, may_end && held::history_unknown(pool, job).await?);
+        file.settling.may_lack_attempts |= held::may_have_found_own_file(pool, job).await?;
+        Ok(file)
     }
 
     pub(super) fn file_with(&self, terms: Option<&RegisteredTerms>, rows: Stakes, is_in_recovery_mode: bool) -> File {
@@ -192,7 +194,7 @@ impl Record {
         Settling {
             status: Some(job.status),
             attempt: job.attempt,
-            may_lack_attempts: self.held || self.may_have_been_replaced || self.may_have_found_own_file,
+            may_lack_attempts: self.held || self.may_have_been_replaced,
             was_authorized: job.delivery_authorized_at.is_some(),
             may_have_published: family.may_have_arrived(job),
             is_corrected: self.event_of_attempt(EventKind::Corrected).is_some(),

@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 use waybill_store::{self as store, Pool};
 
 use super::read::{find, require_history};
-use crate::action::{Action, JobRef};
+use crate::actions::action::{Action, JobRef};
+use crate::actions::message::Message;
 use crate::error::OperationError;
 use crate::explain::adoption;
-use crate::message::Message;
 
 /// The file as the job's worker saw it. No other file is replaced under this adoption.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]

@@ -8,9 +8,9 @@ use waybill_store::{self as store, Pool};
 
 use super::held::require_not_in_recovery_mode;
 use super::read::find;
-use crate::action::{Action, Input, JobRef};
+use crate::actions::action::{Action, Input, JobRef};
+use crate::actions::message::Message;
 use crate::error::{OperationError, RefusalKind};
-use crate::message::Message;
 
 #[derive(Debug)]
 pub struct ApprovalRequest {

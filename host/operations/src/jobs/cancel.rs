@@ -13,11 +13,11 @@ use waybill_rules::job::status::{CancellationOutcome, Status};
 use waybill_store::{self as store, Cancellation, CancellationRequest, Pool, RecordedCancellation, audit};
 
 use super::read::{find, not_found};
-use crate::action::{Action, Input, JobRef};
+use crate::actions::action::{Action, Input, JobRef};
+use crate::actions::message::Message;
 use crate::error::OperationError;
 use crate::explain::{self, DeliveryState, Family};
-use crate::message::Message;
-use crate::words;
+use crate::text::words;
 
 /// A cancellation waits this long for the row's lock.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);

@@ -8,10 +8,11 @@ use waybill_store::{self as store, CorrectedOutcome, Correction, CorrectionRefus
 
 use super::decision::PendingDecision;
 use super::read::{not_found, record};
-use crate::action::{Action, Input};
+use crate::actions::action::{Action, Input};
+use crate::actions::message::Message;
 use crate::error::OperationError;
-use crate::message::Message;
-use crate::{explain, verbs, words};
+use crate::text::words;
+use crate::{explain, verbs};
 
 pub async fn correct(
     pool: &Pool,

@@ -11,12 +11,13 @@ use waybill_rules::job::names::{NamePattern, Parts};
 use waybill_rules::job::portable_name;
 use waybill_store::{self as store, CreatedOnce, Creation, JobFilter, KeyedCreation, NewJob, Pool};
 
-use crate::action::{Action, Input};
+use crate::actions::action::{Action, Input};
+use crate::actions::message::Message;
+use crate::destinations;
 use crate::error::OperationError;
 use crate::explain::{Delivery, DeliveryState, Family};
-use crate::job_parameters::require_parameters;
-use crate::message::Message;
-use crate::{destinations, words};
+use crate::jobs::job_parameters::require_parameters;
+use crate::text::words;
 
 /// How long a request waits for another one with the same key that is still in progress.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -42,7 +43,7 @@ pub async fn create(
     tenant: Uuid,
     request: CreateRequest,
 ) -> Result<store::RecordedCreation, OperationError> {
-    let result = create_new(pool, tenant, &request).await.map_err(crate::retirement::explain_refusal);
+    let result = create_new(pool, tenant, &request).await.map_err(crate::destinations::retirement::explain_refusal);
     if matches!(result, Err(OperationError::Refused(_)))
         && let Some(earlier) = earlier_creation(pool, tenant, &request).await?
     {

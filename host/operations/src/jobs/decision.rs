@@ -6,12 +6,13 @@ use waybill_rules::verbs;
 use waybill_store::{OutcomeDecision, Pool};
 
 use super::read::record;
-use crate::action::{JobRef, Outcome};
+use crate::actions::action::{JobRef, Outcome};
+use crate::actions::message::Message;
 use crate::error::OperationError;
+use crate::explain;
 use crate::explain::Reach;
-use crate::message::Message;
+use crate::text::words;
 use crate::verbs::refusal;
-use crate::{explain, words};
 
 #[derive(Debug)]
 pub struct DecisionRequest {

@@ -10,11 +10,12 @@ use waybill_rules::schedule::PERIOD;
 use waybill_store::{self as store, Edit, Pool, TermsEdit, Write};
 
 use super::read::{find, not_found};
-use crate::action::{Action, JobRef};
+use crate::actions::action::{Action, JobRef};
+use crate::actions::message::Message;
+use crate::destinations;
 use crate::error::OperationError;
-use crate::job_parameters::require_parameters;
-use crate::message::Message;
-use crate::{destinations, words};
+use crate::jobs::job_parameters::require_parameters;
+use crate::text::words;
 
 /// A field that is absent keeps its value.
 #[derive(Debug)]

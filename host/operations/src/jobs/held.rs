@@ -14,11 +14,11 @@ use waybill_rules::verbs::Obstacle;
 use waybill_store::{self as store, Pool};
 
 use super::decision::PendingDecision;
-use crate::action::Action;
+use crate::actions::action::Action;
+use crate::actions::message::Message;
 use crate::bundles::Bundles;
 use crate::error::OperationError;
 use crate::explain;
-use crate::message::Message;
 use crate::verbs::wording;
 
 /// Most files that are listed for one pattern.

@@ -8,10 +8,11 @@ use waybill_rules::job::status::Status;
 use waybill_store::{self as store, ComingLook, Pool};
 
 use super::read::record;
-use crate::action::{Action, JobRef};
+use crate::actions::action::{Action, JobRef};
+use crate::actions::message::Message;
 use crate::error::OperationError;
-use crate::message::Message;
-use crate::{explain, words};
+use crate::explain;
+use crate::text::words;
 
 /// Returns the jobs whose files will be checked.
 pub async fn request_look(pool: &Pool, job: JobRef, by: &str) -> Result<Vec<Uuid>, OperationError> {

@@ -9,6 +9,7 @@ mod decision;
 mod edit;
 pub mod give_up;
 mod held;
+pub(crate) mod job_parameters;
 pub mod kept;
 mod look;
 mod naming;
@@ -21,8 +22,9 @@ mod run_now;
 pub mod search;
 mod unsent;
 mod upload;
+pub(crate) mod waiting;
 
-pub use crate::waiting::Wait;
+pub use crate::jobs::waiting::Wait;
 pub use adopt::{AdoptedFile, adopt};
 pub use approve::{ApprovalRequest, approve};
 pub use cancel::{CancelAnswer, CancelRequest, CanceledDelivery, cancel, cancel_one_of_many};

@@ -10,10 +10,10 @@ use uuid::Uuid;
 use waybill_store::{self as store, Pool};
 
 use super::read::{list_by_id, no_such};
-use crate::action::{Action, JobRef};
+use crate::actions::action::{Action, JobRef};
+use crate::actions::message::Message;
 use crate::error::OperationError;
-use crate::ids;
-use crate::message::Message;
+use crate::text::ids;
 
 /// The most jobs that a refusal lists.
 const MOST_LISTED: usize = 10;

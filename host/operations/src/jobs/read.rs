@@ -19,13 +19,14 @@ use waybill_store::{self as store, AttemptEvent, JobFilter, Pool, Timestamp};
 use super::kept::Comparison;
 use super::kept::summary::KeptFileSummary;
 use super::search;
-use crate::action::{Action, JobRef};
+use crate::actions::action::{Action, JobRef};
+use crate::actions::message::Message;
+use crate::answers::standing::Standings;
 use crate::error::OperationError;
 use crate::explain::alert::Alert;
-use crate::message::Message;
-use crate::standing::Standings;
-use crate::waiting::{WaitReader, first_sentence, waits_of};
-use crate::{destinations, explain, times, words};
+use crate::jobs::waiting::{WaitReader, first_sentence, waits_of};
+use crate::text::{times, words};
+use crate::{destinations, explain};
 
 /// A job's current state and terms.
 pub async fn show(pool: &Pool, job: JobRef) -> Result<JobSummary, OperationError> {

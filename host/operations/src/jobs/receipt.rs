@@ -3,10 +3,10 @@
 use waybill_store::Pool;
 
 use super::read::record;
-use crate::action::{Action, JobRef};
+use crate::actions::action::{Action, JobRef};
+use crate::actions::message::Message;
 use crate::error::OperationError;
 use crate::explain::{DeliveryReceipt, Story};
-use crate::message::Message;
 
 /// The receipt of the job that delivered this job's key, which may be a replacement.
 pub async fn receipt(pool: &Pool, job: JobRef) -> Result<DeliveryReceipt, OperationError> {

@@ -9,9 +9,9 @@ use waybill_store::{self as store, JobSnapshot, Pool, ReconciliationByHand, Writ
 
 use super::decision::PendingDecision;
 use super::read::{not_found, record};
-use crate::action::{Action, Outcome};
+use crate::actions::action::{Action, Outcome};
+use crate::actions::message::Message;
 use crate::error::OperationError;
-use crate::message::Message;
 use crate::verbs::refusal::decided;
 use crate::{explain, verbs};
 

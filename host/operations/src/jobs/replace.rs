@@ -10,14 +10,15 @@ use waybill_store::rows::decisions;
 use waybill_store::{self as store, NewReplacement, OpenAttempt, Pool, ReplacementRefused};
 
 use super::read::{not_found, record};
-use crate::action::{Action, Input, JobRef};
+use crate::actions::action::{Action, Input, JobRef};
+use crate::actions::message::Message;
 use crate::error::OperationError;
+use crate::explain;
 use crate::explain::{Consequence, Reach, Record};
-use crate::message::Message;
 use crate::server_check::cannot_overwrite;
+use crate::text::words;
 use crate::verbs::refusal::{not_replaceable, refusal, slot_taken};
 use crate::verbs::wording;
-use crate::{explain, words};
 
 const HELD: &str = "The database was restored or failed over, so the new job is blocked by recovery mode. Unblock it only if the \
      partner does not have this delivery; see `waybill database show`.";

@@ -14,10 +14,10 @@ use waybill_store::kept_files::{self, NewResend, ResendOutcome};
 use waybill_store::{self as store, Pool};
 
 use super::read::{find, record};
-use crate::action::{Action, JobRef};
+use crate::actions::action::{Action, JobRef};
+use crate::actions::message::Message;
 use crate::error::OperationError;
 use crate::explain::{Reach, Record};
-use crate::message::Message;
 use crate::verbs::{refusal, wording};
 
 #[derive(Debug, Clone)]

@@ -22,11 +22,11 @@ use waybill_store::schedules::{self, EarlyRun, PeriodJob, ScheduleState};
 use waybill_store::{self as store, Pool, Timestamp};
 
 use super::create::{CreateRequest, check_key, create, key_taken, refusal_of_key, terms_of};
-use crate::action::{Action, Input};
+use crate::actions::action::{Action, Input};
+use crate::actions::message::Message;
 use crate::destinations;
 use crate::error::OperationError;
-use crate::message::Message;
-use crate::words::at;
+use crate::text::words::at;
 
 const ALL_ROWS: &str = "The file contains all rows that the query returns now, including rows sent in earlier files.";
 
@@ -59,7 +59,7 @@ pub struct RunNowAnswer {
 pub async fn run_now(pool: &Pool, tenant: Uuid, request: RunNowRequest) -> Result<RunNowAnswer, OperationError> {
     let destination = destinations::existing(pool, tenant, &request.destination).await?;
     if destinations::is_retired(pool, destination).await? {
-        return Err(crate::retirement::refusal());
+        return Err(crate::destinations::retirement::refusal());
     }
     if let Some(key) = &request.delivery_key {
         check_key(pool, tenant, &request.destination, key).await?;
@@ -131,7 +131,7 @@ async fn scheduled(
     if state.is_paused() {
         return Err(held());
     } else if state.awaits_confirmation() {
-        let text = format!("The schedule waits, because {}.", crate::schedules::OVERLAP);
+        let text = format!("The schedule waits, because {}.", crate::destinations::schedules::OVERLAP);
         return Err(OperationError::conflict("Held", Message::new(text)));
     } else if let Some(due) = next.filter(|next| *next <= state.now) {
         let text = format!("The scheduled run of {} is due, and goes first. Try again once it has a job.", at(due));

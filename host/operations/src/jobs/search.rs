@@ -10,8 +10,8 @@ use waybill_rules::zone::Zone;
 use waybill_store::{DestinationState, JobSearch};
 
 use crate::destinations::DestinationSummary;
-use crate::times::{self, TimeRange, TypedRange};
-use crate::{ids, words};
+use crate::text::times::{self, TimeRange, TypedRange};
+use crate::text::{ids, words};
 
 const QUALIFIERS: [&str; 11] =
     ["partner:", "destination:", "is:", "state:", "on:", "since:", "before:", "key:", "by:", "revision:", "builder:"];

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_store::{self as store, DeliveryOutlook, NewReplacement, Pool, UnsentDelivery};
 
-use crate::action::Action;
+use crate::actions::action::Action;
 use crate::destinations;
 use crate::error::OperationError;
 

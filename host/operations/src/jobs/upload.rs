@@ -6,8 +6,8 @@ use waybill_store::{self as store, Pool};
 use waybill_uploads::{Content, UploadError, Uploads};
 
 use super::create::{CreateRequest, create, earlier_creation, first_answer, forbidden_key, terms_of};
+use crate::actions::message::Message;
 use crate::error::{OperationError, RefusalKind};
-use crate::message::Message;
 
 /// The most characters of an upload's own name.
 const LONGEST_NAME: usize = 255;

@@ -19,10 +19,10 @@ use waybill_store::{self as store, DestinationState, Pool, StoreError, Timestamp
 use super::day::{best_cause, cause_in_answers, needs_job, owed_rows};
 use super::snoozes::Snoozes;
 use super::{conditions, open_concerns};
+use crate::answers::standing::Standings;
 use crate::error::OperationError;
 use crate::explain;
 use crate::jobs::{self, JobSummary};
-use crate::standing::Standings;
 
 /// The most problems of one state that are listed.
 pub(super) const MOST_OF_A_STATE: u16 = 50;
@@ -135,7 +135,9 @@ fn for_tenant(finding: RecordedFinding, visible: &[DestinationState], tokens: &[
     let (destinations, names): (Vec<_>, Vec<_>) = own.map(|one| (one.id, one.name.as_str())).unzip();
     match finding.check {
         AttentionKind::Restore | AttentionKind::DatabaseDisk => Some(finding),
-        AttentionKind::Expiry if tokens.iter().any(|id| finding.finding.contains(&crate::ids::token_label(*id))) => {
+        AttentionKind::Expiry
+            if tokens.iter().any(|id| finding.finding.contains(&crate::text::ids::token_label(*id))) =>
+        {
             let advice =
                 "Ask an administrator for a new token with the same name. This warning ends once that one is used.";
             Some(RecordedFinding { advice: advice.to_owned(), ..finding })

@@ -12,8 +12,8 @@ use waybill_store::schedules::ScheduleState;
 use waybill_store::{Pool, StoreError};
 
 use super::snoozes::Snoozes;
-use crate::schedules;
-use crate::words::at;
+use crate::destinations::schedules;
+use crate::text::words::at;
 
 /// The most files that one item names.
 const NAMED_FILES: usize = 3;
@@ -124,7 +124,7 @@ fn subject_id(stored: &StoredFacts, violation: &Violation) -> String {
 
 fn in_words(stored: &StoredFacts, violation: Violation) -> Concern {
     let identity = format!("{}/{}", stored.id, subject_id(stored, &violation));
-    let rows_of = |query: String| format!("owed rows{}", crate::titles::of_query(&query));
+    let rows_of = |query: String| format!("owed rows{}", crate::text::titles::of_query(&query));
     let (kind, subject, why) = match violation {
         Violation::DueWhileDisabled => (AttentionKind::DisabledOwes, "pending work".to_owned(), None),
         Violation::ScheduleRemoved { name, first_missed_run } => {

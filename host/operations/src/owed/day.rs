@@ -15,12 +15,13 @@ use waybill_store::owed::days::{self, Cause, DueFile, Grouping, Plan, Present};
 use waybill_store::{Pool, Timestamp, retirements};
 
 use super::states::{FileState, Tally, Verdict, general_cause};
+use crate::answers::standing::{self, Standings};
 use crate::error::OperationError;
 use crate::jobs::JobSummary;
-use crate::standing::{self, Standings};
-use crate::times::TypedRange;
-use crate::titles::DEFAULT_SCHEDULE;
-use crate::{destinations, explain, jobs, words};
+use crate::text::times::TypedRange;
+use crate::text::titles::DEFAULT_SCHEDULE;
+use crate::text::words;
+use crate::{destinations, explain, jobs};
 
 /// The most runs of one schedule that a day shows before they have a job. That is one in every quarter of an hour.
 const MOST_PLANNED: usize = 96;

@@ -7,8 +7,10 @@ use waybill_rules::ids::{JobId, TenantId};
 use waybill_store::owed::problems::{self, DismissalOutcome, FileState};
 use waybill_store::{self as store, Pool};
 
+use crate::actions::command_line;
 use crate::error::{OperationError, RefusalKind};
-use crate::{command_line, ids, jobs};
+use crate::jobs;
+use crate::text::ids;
 
 /// What came of one dismissal.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]

@@ -16,8 +16,8 @@ use waybill_store::owed::problems::Problem;
 use super::attention::{Attention, MOST_OF_A_STATE};
 use super::kinds::{self, Texts};
 use super::states::{Badge, FileState, Tone, reason};
-use crate::titles;
-use crate::words::{at, bounded, sentence, without_commands};
+use crate::text::titles;
+use crate::text::words::{at, bounded, sentence, without_commands};
 
 /// The most characters of a cause or a finding.
 const LONGEST: usize = 300;

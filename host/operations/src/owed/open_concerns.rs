@@ -9,7 +9,7 @@ use waybill_store::health::{self, Concern};
 use waybill_store::rows::change::{self, LedgerChange};
 use waybill_store::{Pool, StoreError};
 
-use crate::ledger_change;
+use crate::rows::ledger_change;
 
 const RESTORED: &str = "the database was restored, so the ledger may be missing rows that were sent. Recover the \
     database first. If this item remains, skip those rows, then confirm the ledger";
@@ -72,7 +72,9 @@ fn subject_and_cause(concern: &Concern) -> Option<(String, Option<String>)> {
             _ => words(key, Some("the export is much smaller than expected")),
         },
         (AttentionKind::RowsQuestion, "ledger") => words("the ledger", recorded),
-        (AttentionKind::RowsMissed, query) => words(&format!("missed rows{}", crate::titles::of_query(query)), None),
+        (AttentionKind::RowsMissed, query) => {
+            words(&format!("missed rows{}", crate::text::titles::of_query(query)), None)
+        }
         (AttentionKind::QueryFails, "next_file") => words("its next file", recorded),
         (AttentionKind::RowsLimited | AttentionKind::SourceBehind, "last_build") => words("its last build", recorded),
         (AttentionKind::PeriodMayLackRows, key) => {

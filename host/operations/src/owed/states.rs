@@ -13,7 +13,7 @@ use waybill_store::owed::days::DueFile;
 use waybill_store::owed::problems::Problem;
 
 use crate::jobs::JobSummary;
-use crate::words::counted;
+use crate::text::words::counted;
 
 /// The colour of a state. The most alarming one sorts first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -226,7 +226,7 @@ impl Tally<'_> {
             said.push(format!("{before}{subject} {what}"));
         }
         let last = said.pop().unwrap_or_default();
-        crate::words::sentence(&if said.is_empty() { last } else { format!("{} and {last}", said.join(", ")) })
+        crate::text::words::sentence(&if said.is_empty() { last } else { format!("{} and {last}", said.join(", ")) })
     }
 }
 

@@ -14,10 +14,10 @@ use waybill_store::owed::{conditions, expected_files, findings, incidents};
 use waybill_store::{self as store, Pool, StoreError};
 
 use super::states::{general_cause, label, no_job_for};
+use crate::answers::standing::Standings;
 use crate::doctor::Examination;
 use crate::error::OperationError;
 use crate::explain;
-use crate::standing::Standings;
 
 /// The most problems that one run announces, so that a large outage does not delay a shutdown.
 const MOST_PROBLEMS: u16 = 500;

@@ -240,7 +240,7 @@ pub(crate) fn contract_in_words(contract: &Contract) -> Vec<String> {
         said.push(format!("the file that we delivered last may be replaced ({reference})"));
     }
     if let Some(keeps) = contract.keeps {
-        said.push(format!("final names stay visible for at least {}", crate::words::period(keeps)));
+        said.push(format!("final names stay visible for at least {}", crate::text::words::period(keeps)));
     }
     if let Some(settle) = contract.settle {
         said.push(format!("the server may show outdated contents for up to {} s", settle.as_secs()));
@@ -250,7 +250,7 @@ pub(crate) fn contract_in_words(contract: &Contract) -> Vec<String> {
         let when = if auxiliary.before_publish { "before" } else { "after" };
         said.push(format!("an auxiliary file {}, written {when} the data file{trigger}", auxiliary.name));
         said.extend(auxiliary.removed_within().map(|within| {
-            let within = crate::words::period(within);
+            let within = crate::text::words::period(within);
             format!("the partner removes {} within {within}, once they have taken the data file", auxiliary.name)
         }));
     }

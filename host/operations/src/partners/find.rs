@@ -11,10 +11,10 @@ use waybill_bundle::{BundleFault, Manifest};
 use waybill_plugin::{Destination, ExaminedBundle, ServedDestination};
 use waybill_store::Pool;
 
+use crate::actions::message::Message;
+use crate::bundles::unserved::Loader;
 use crate::bundles::{Bundles, DestinationStatus};
 use crate::error::OperationError;
-use crate::message::Message;
-use crate::unserved::Loader;
 
 /// Finds the one destination with this name or id. If `tenants` is given, only their destinations count.
 pub async fn find<'b>(
@@ -26,7 +26,7 @@ pub async fn find<'b>(
     let (mut served, mut refusal, mut ids) = (None, None, BTreeSet::new());
     for bundle in &bundles.all {
         for (status, destination) in bundles.statuses(pool, bundle).await? {
-            let is_named = status.name == asked || crate::ids::begins(status.destination, asked);
+            let is_named = status.name == asked || crate::text::ids::begins(status.destination, asked);
             if !is_named || tenants.is_some_and(|tenants| !tenants.contains(&status.tenant)) {
                 continue;
             }

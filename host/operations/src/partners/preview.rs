@@ -13,10 +13,10 @@ use waybill_spool::{Spool, SpoolError};
 use waybill_store::Timestamp;
 
 use super::trial::{Trial, bounded};
+use crate::actions::message::Message;
 use crate::error::{OperationError, RefusalKind};
-use crate::job_parameters::require_parameters;
-use crate::message::Message;
-use crate::words::{counted, grouped, shown_line};
+use crate::jobs::job_parameters::require_parameters;
+use crate::text::words::{counted, grouped, shown_line};
 
 const MOST_MIB: u64 = 64;
 /// The whole content travels in one answer, and through the database if another host has built it.

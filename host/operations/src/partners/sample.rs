@@ -8,8 +8,8 @@ use waybill_rules::rows::{DELIVERED_UNTIL, KeyedQuery};
 use waybill_source::{SourceError, Value};
 
 use super::trial::{Trial, bounded};
+use crate::actions::message::Message;
 use crate::error::OperationError;
-use crate::message::Message;
 
 const LONGEST_VALUE: usize = 200;
 
@@ -64,7 +64,7 @@ fn text(value: Value) -> Option<String> {
         Value::Boolean(value) => value.to_string(),
         Value::Integer(value) => value.to_string(),
         Value::Float(value) => value.to_string(),
-        Value::Text(text) => crate::words::bounded(&text, LONGEST_VALUE),
+        Value::Text(text) => crate::text::words::bounded(&text, LONGEST_VALUE),
         Value::Bytes(bytes) => format!("({} bytes)", bytes.len()),
     })
 }

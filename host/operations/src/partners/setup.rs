@@ -11,8 +11,8 @@ use waybill_remote::{AccountKey, AccountKeyPurpose};
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_store::{self as store, Pool, Timestamp};
 
+use crate::actions::message::Message;
 use crate::error::OperationError;
-use crate::message::Message;
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct DestinationSetup {

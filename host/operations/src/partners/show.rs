@@ -7,9 +7,9 @@ use waybill_plugin::Destination;
 use waybill_store::Pool;
 
 use super::described::{Described, describe};
+use crate::actions::message::Message;
 use crate::bundles::{Bundles, DestinationStatus};
 use crate::error::OperationError;
-use crate::message::Message;
 use crate::server_check::findings_text;
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

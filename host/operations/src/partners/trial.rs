@@ -13,8 +13,8 @@ use waybill_rules::schedule::Position;
 use waybill_store::schedules::ScheduleState;
 use waybill_store::{self as store, Pool};
 
+use crate::actions::message::Message;
 use crate::error::OperationError;
-use crate::message::Message;
 
 const WITHIN: Duration = Duration::from_secs(30);
 

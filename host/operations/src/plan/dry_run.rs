@@ -10,9 +10,9 @@ use waybill_store::schedules::{self, ScheduleState};
 use waybill_store::{PolicyFacts, Pool, StoreError};
 use waybill_upkeep::{Proposal, RegistrarError};
 
+use crate::actions::message::Message;
 use crate::error::{OperationError, RefusalKind};
-use crate::message::Message;
-use crate::words::day_and_time;
+use crate::text::words::day_and_time;
 
 /// Each job takes a few statements, during which the changed destinations are locked.
 const MOST_JOBS: u16 = 300;
@@ -79,7 +79,7 @@ impl Moment {
 
     pub fn schedules_of(&self, destination: Uuid) -> &[ScheduleState] {
         let is_its = |all: &&[ScheduleState]| all.iter().any(|one| one.destination == destination);
-        crate::schedules::by_destination(&self.schedules).find(is_its).unwrap_or_default()
+        crate::destinations::schedules::by_destination(&self.schedules).find(is_its).unwrap_or_default()
     }
 }
 

@@ -10,8 +10,8 @@ use waybill_store::in_force::InForce;
 use super::Change;
 use super::dry_run::{DryRun, QueuedJob};
 use super::report::{DestinationPlan, Level};
-use crate::job_parameters::require_parameters;
-use crate::words::counted;
+use crate::jobs::job_parameters::require_parameters;
+use crate::text::words::counted;
 
 /// How many delivery keys a sentence names.
 const NAMED: usize = 3;

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::lines::changed_lines;
 use crate::partners::Preview;
-use crate::words::counted;
+use crate::text::words::counted;
 
 /// How many removed lines are shown, and how many added ones.
 const SHOWN: usize = 10;

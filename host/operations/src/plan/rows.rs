@@ -12,8 +12,8 @@ use super::Change;
 use super::dry_run::DryRun;
 use super::report::{DestinationPlan, Level};
 use crate::error::OperationError;
-use crate::ledger_change;
-use crate::words::{counted, stopped};
+use crate::rows::ledger_change;
+use crate::text::words::{counted, stopped};
 
 const COUNTED_WITHIN: Duration = Duration::from_mins(2);
 

@@ -5,8 +5,8 @@ use waybill_store::schedules::ScheduleState;
 
 use super::dry_run::DryRun;
 use super::report::{DestinationPlan, Level, NextRun};
-use crate::schedules::{self, Cause};
-use crate::words::{day_and_time, sentence};
+use crate::destinations::schedules::{self, Cause};
+use crate::text::words::{day_and_time, sentence};
 
 pub(super) fn compare(tried: &DryRun, plan: &mut DestinationPlan) {
     let (before, after) = (tried.before.schedules_of(plan.destination), tried.after.schedules_of(plan.destination));

@@ -11,11 +11,11 @@ use super::dry_run::{DryRun, Moment};
 use super::next_file::NextFile;
 use super::report::{DestinationPlan, Level};
 use super::{Change, PlanRequest, rows};
-use crate::command_line;
+use crate::actions::command_line;
+use crate::bundles::query_checker::{self, Examined};
 use crate::error::{OperationError, Refusal, RefusalKind};
 use crate::partners::{self, Preview, PreviewOptions, Trial, TrialRequest};
-use crate::query_checker::{self, Examined};
-use crate::words::sentence;
+use crate::text::words::sentence;
 
 /// How many lines of each file are compared.
 const LINES: usize = 1000;

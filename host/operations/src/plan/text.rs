@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use super::lines::hunks;
 use super::next_file::NextFile;
 use super::report::{Action, DestinationPlan, Difference, Level, Plan};
-use crate::words::counted;
+use crate::text::words::counted;
 
 /// Two values that are longer together get a line each.
 const ONE_LINE: usize = 60;

@@ -11,10 +11,10 @@ use waybill_store::recover::{RecoveryRequest, RestoreEvidence};
 use waybill_store::{self as store, HeldJob, Pool};
 
 use super::folders;
+use crate::actions::message::Message;
 use crate::bundles::Bundles;
-use crate::database;
 use crate::error::OperationError;
-use crate::message::Message;
+use crate::recover::database;
 
 /// How long a recovery waits for the hosts to read the partners' answers. They go on with that afterwards.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(20);

@@ -3,7 +3,7 @@
 use waybill_store::recover::{ForgottenDelivery, HostJournal, JournalState, LostRequest};
 
 use super::plan::RecoveryPlan;
-use crate::words::{counted, grouped};
+use crate::text::words::{counted, grouped};
 
 pub const DELIVERY_COLUMNS: [&str; 6] = ["Destination", "File", "Number", "Rows", "Published", "Restored as"];
 

@@ -17,11 +17,11 @@ use waybill_store::rows::owed::{self, BalanceFigures, BalanceShare, RowStanding,
 use waybill_store::rows::{balance as stored, records};
 
 use super::records::{active_ledgers_of, unanswered};
+use crate::actions::message::Message;
 use crate::error::OperationError;
-use crate::message::Message;
-use crate::row_words::{self, money};
-use crate::titles::DEFAULT_QUERY;
-use crate::words::{bounded, counted, grouped};
+use crate::text::row_words::{self, money};
+use crate::text::titles::DEFAULT_QUERY;
+use crate::text::words::{bounded, counted, grouped};
 
 /// The text of a balance lists at most this many sets of parameters.
 const MOST_LISTED_SCOPES: usize = 100;

@@ -20,12 +20,12 @@ use super::listed_row::RowOutcome;
 use super::matching::{self, Candidate, Matches};
 use super::story::{NextStep, Sources, StoryEntry, StoryKind};
 use super::values;
+use crate::actions::message::Message;
+use crate::answers::standing::Standings;
 use crate::error::OperationError;
 use crate::explain::RowPlans;
-use crate::message::Message;
-use crate::row_words::{money, why_owed};
-use crate::standing::Standings;
-use crate::words;
+use crate::text::row_words::{money, why_owed};
+use crate::text::words;
 
 /// One search describes at most this many rows.
 const MOST_FOUND: usize = 25;

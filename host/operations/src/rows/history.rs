@@ -13,8 +13,8 @@ use waybill_store::answers::read::{UnmatchedRecord, VerdictOfRow};
 use waybill_store::rows::owed::RowStanding;
 use waybill_store::rows::records::{Fate, JobWithRow, RowDecision, RowEntry};
 
-use crate::titles;
-use crate::words::{self, counted};
+use crate::text::titles;
+use crate::text::words::{self, counted};
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct RowEvent {
@@ -163,7 +163,7 @@ pub(super) fn doubt_in_words(verdict: &VerdictOfRow) -> Option<String> {
 
 pub(super) fn result_in_words(verdict: &VerdictOfRow) -> Option<String> {
     if let Some(silence) = verdict.silence.filter(|_| matches!(verdict.result, None | Some(AnswerResult::Received))) {
-        return Some(crate::standing::silence_in_words(silence, "it"));
+        return Some(crate::answers::standing::silence_in_words(silence, "it"));
     }
     let says = match verdict.result? {
         _ if verdict.is_disputed => "has both refused and accepted it",

@@ -4,7 +4,7 @@ use ::csv::{ReaderBuilder, StringRecord, Trim};
 use waybill_rules::delimiter::{DELIMITERS, delimiter_of};
 
 use crate::error::OperationError;
-use crate::words::{counted, grouped};
+use crate::text::words::{counted, grouped};
 
 /// One request names at most this many rows.
 pub const MOST_KEYS: usize = 200_000;
@@ -49,7 +49,7 @@ pub(super) fn read(row_key: &[String], text: &str) -> Result<Vec<Vec<String>>, O
     let is_table =
         |separator| lines(separator).take(20).filter(|line| line.as_ref().is_ok_and(|line| line.len() > 1)).count() > 1;
     if !has_header && row_key.len() == 1 && DELIMITERS.into_iter().any(is_table) {
-        let line = crate::words::bounded(text.trim_start().lines().next().unwrap_or_default(), 80);
+        let line = crate::text::words::bounded(text.trim_start().lines().next().unwrap_or_default(), 80);
         return Err(refuse(format!(
             "has several columns, and its first line (“{line}”) does not name the key's column; add a header line \
              that calls that column {}",

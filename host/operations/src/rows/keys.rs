@@ -15,9 +15,9 @@ use waybill_store::rows::search;
 use waybill_store::{Pool, StoreError};
 
 use super::key_file::{self, MOST_KEYS};
-use crate::csv::without_apostrophe;
 use crate::error::OperationError;
-use crate::words::{counted, grouped};
+use crate::text::csv::without_apostrophe;
+use crate::text::words::{counted, grouped};
 
 /// A message names at most this many keys.
 const MOST_NAMED: usize = 10;
@@ -111,7 +111,7 @@ pub(super) async fn suggestion(pool: &Pool, records: &[Record], unknown: &[Key])
 
 /// The first few of these keys, in quotation marks.
 pub(super) fn quoted(keys: &[Key]) -> String {
-    some_of(keys.iter().map(|key| format!("“{}”", crate::words::quoted(&key.join(", "), 100))))
+    some_of(keys.iter().map(|key| format!("“{}”", crate::text::words::quoted(&key.join(", "), 100))))
 }
 
 pub(super) fn some_of(all: impl ExactSizeIterator<Item = String>) -> String {

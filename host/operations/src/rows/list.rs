@@ -25,9 +25,11 @@ use super::list_filter::{RowFilter, State};
 use super::listed_row::{ListedRow, RowOutcome};
 use super::matching::{self, MOST_LISTED};
 use super::{find, problems, values};
+use crate::actions::command_line;
 use crate::error::{OperationError, Refusal};
-use crate::words::grouped;
-use crate::{command_line, destinations, explain, jobs, statement, times};
+use crate::text::times;
+use crate::text::words::grouped;
+use crate::{destinations, explain, jobs, statement};
 
 /// A list counts its rows by this many reasons.
 const MOST_REASONS: usize = 12;

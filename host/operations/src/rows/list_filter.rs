@@ -8,7 +8,7 @@ use waybill_store::answers::read::RefusalDecision;
 
 use super::listed_row::{ListedRow, RowOutcome};
 use crate::jobs::search::{destinations_named, terms};
-use crate::times::{TimeRange, TypedRange};
+use crate::text::times::{TimeRange, TypedRange};
 
 /// The values of `state:`, each with its title.
 pub const STATES: [(&str, &str); 5] = [

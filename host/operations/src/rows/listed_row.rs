@@ -16,7 +16,7 @@ use waybill_store::rows::search::InvalidRow;
 
 use super::keys::Key;
 use crate::answers::verdict_in_words;
-use crate::row_words::why_owed;
+use crate::text::row_words::why_owed;
 
 /// What has become of a row.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

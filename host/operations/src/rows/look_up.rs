@@ -8,7 +8,7 @@ use waybill_store::rows::owed::{self, LookedUpRow};
 use super::keys;
 use super::records::record_in_force;
 use crate::error::OperationError;
-use crate::words::grouped;
+use crate::text::words::grouped;
 
 const MOST_KEYS: usize = 10_000;
 

@@ -7,6 +7,7 @@ mod find;
 mod history;
 mod key_file;
 mod keys;
+pub(crate) mod ledger_change;
 mod list;
 mod list_filter;
 mod listed_row;

@@ -21,10 +21,10 @@ use waybill_uploads::Uploads;
 use super::keys::{Key, id_of};
 use super::listed_row::ListedRow;
 use super::values;
-use crate::action::JobRef;
+use crate::actions::action::JobRef;
+use crate::answers::standing::Standings;
 use crate::error::OperationError;
 use crate::jobs;
-use crate::standing::Standings;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ProblemRows {

@@ -7,9 +7,9 @@ use waybill_store::Pool;
 use waybill_store::rows::decisions;
 use waybill_store::rows::records::{self, Record};
 
-use crate::action::Input;
+use crate::actions::action::Input;
+use crate::actions::message::Message;
 use crate::error::OperationError;
-use crate::message::Message;
 
 /// The destination's active ledgers, or only that of one query. There is at least one.
 pub(super) async fn active_ledgers_of(
@@ -143,7 +143,7 @@ pub(super) async fn unanswered(
     destination: Uuid,
     wait: RowsWait,
 ) -> Result<OperationError, OperationError> {
-    let change = crate::ledger_change::describe(pool, destination).await?.unwrap_or_default();
+    let change = crate::rows::ledger_change::describe(pool, destination).await?.unwrap_or_default();
     Ok(OperationError::conflict(
         "RowsWait",
         Message::new(format!("Nothing was recorded. {} {change}", wait.sentence()).trim_end()),

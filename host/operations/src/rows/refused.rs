@@ -6,12 +6,12 @@ use waybill_rules::verbs::Obstacle;
 use waybill_store::Pool;
 use waybill_store::answers::decisions::{self, RefusedRows, ReleaseOutcome};
 
-use crate::action::{Action, JobRef};
+use crate::actions::action::{Action, JobRef};
+use crate::actions::message::Message;
+use crate::answers::standing::{AFTER_A_LOSS, Standings};
 use crate::error::OperationError;
-use crate::message::Message;
-use crate::standing::{AFTER_A_LOSS, Standings};
+use crate::text::words::counted;
 use crate::verbs::wording;
-use crate::words::counted;
 
 /// Returns how many rows of the job's file or set are marked, which is at least one, and what was left out.
 pub(super) async fn release(

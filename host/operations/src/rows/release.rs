@@ -16,10 +16,10 @@ use waybill_store::rows::records::{self, Fate, JobWithRow};
 use super::keys::{self, Key, SPELLING, some_of};
 use super::records::{active_ledgers_of, record_in_force};
 use super::refused;
-use crate::action::{Action, JobRef};
+use crate::actions::action::{Action, JobRef};
+use crate::actions::message::Message;
 use crate::error::OperationError;
-use crate::message::Message;
-use crate::words::counted;
+use crate::text::words::counted;
 
 /// Builds wait while a statement marks rows, so each statement takes at most this many.
 const CHUNK_KEYS: usize = 10_000;

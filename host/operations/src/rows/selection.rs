@@ -12,10 +12,10 @@ use waybill_store::rows::records::Record;
 
 use super::keys::{self, Key, SPELLING};
 use super::records::active_ledgers_of;
-use crate::action::{Action, JobRef};
+use crate::actions::action::{Action, JobRef};
+use crate::actions::message::Message;
 use crate::error::OperationError;
-use crate::message::Message;
-use crate::words::{counted, grouped};
+use crate::text::words::{counted, grouped};
 
 pub const MOST_SELECTED: usize = 10_000;
 

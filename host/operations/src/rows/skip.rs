@@ -16,13 +16,13 @@ use waybill_store::rows::{change, records};
 
 use super::keys::{SPELLING, named_rows, quoted};
 use super::records::{held, record_in_force, unanswered};
-use crate::action::Input;
+use crate::actions::action::Input;
+use crate::actions::message::Message;
 use crate::error::{OperationError, RefusalKind};
-use crate::job_parameters::require_parameters;
-use crate::message::Message;
+use crate::jobs::job_parameters::require_parameters;
 use crate::partners::{Trial, TrialRequest};
-use crate::titles::of_query;
-use crate::words::{counted, grouped};
+use crate::text::titles::of_query;
+use crate::text::words::{counted, grouped};
 
 pub struct SkipRequest {
     pub query: Option<String>,

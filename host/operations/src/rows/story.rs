@@ -20,12 +20,12 @@ use waybill_store::rows::search::{RowFacts, RowFinding};
 
 use super::history::{RowEvent, RowState, doubt_in_words, result_in_words};
 use super::problems::allows_decision_by_row;
-use crate::decisions::{self, with_reason};
+use crate::answers::standing::Standings;
 use crate::explain::RowPlans;
-use crate::row_words::{ADVICE_ON_MISSING_ROWS, why_owed};
-use crate::standing::Standings;
+use crate::text::decisions::{self, with_reason};
+use crate::text::row_words::{ADVICE_ON_MISSING_ROWS, why_owed};
+use crate::text::words::bounded;
 use crate::verbs::wording;
-use crate::words::bounded;
 
 const WRITTEN_OFF_AND_ACCEPTED: &str = "It was written off, but the partner has also accepted it. Ask them whether they \
     processed it. If you settled it another way, they may have it twice.";
@@ -85,7 +85,7 @@ impl StoryEntry {
         let meaning = self.reason_code.as_ref().map(|known| format!("{}: {}", known.code, known.meaning));
         let (theirs, ours) = split_remark_on_amounts(self.quoted.as_deref().unwrap_or_default());
         let quoted = Some(codes::without_code(theirs, self.reason_code.as_ref())).filter(|words| !words.is_empty());
-        let ours = ours.map(|remark| crate::words::sentence(&bounded(remark, 800)));
+        let ours = ours.map(|remark| crate::text::words::sentence(&bounded(remark, 800)));
         let by = if self.kind == StoryKind::LeftOut { "The error" } else { "Their words" };
         let quoted = quoted.map(|words| format!("{by}: “{}”", bounded(words, 800)));
         meaning.into_iter().chain(quoted).chain(ours).reduce(|meaning, quoted| format!("{meaning} {quoted}"))

@@ -9,7 +9,7 @@ use super::key_file;
 use super::list::RowList;
 use super::listed_row::ListedRow;
 use super::values::CurrentValues;
-use crate::csv;
+use crate::text::csv;
 
 pub const RESTRICTED_VALUES: &str = "Because the files are encrypted, only the key, the amount and the find_by columns \
     are shown, and only for rows that were refused, returned, invalid or searched for.";

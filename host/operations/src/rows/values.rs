@@ -20,9 +20,9 @@ use waybill_store::{self as store, Pool};
 use waybill_uploads::Uploads;
 
 use super::matching;
+use crate::actions::message::Message;
 use crate::error::OperationError;
 use crate::jobs::kept;
-use crate::message::Message;
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct CurrentValues {
@@ -56,7 +56,7 @@ impl CurrentValues {
             let scope = scope.or(wanted.scope.as_ref()).unwrap_or(&Value::Null);
             match tokio::time::timeout_at(until, RowValues::current(destination, record, scope, &wanted)).await {
                 Ok(Ok(values)) => all.add(values),
-                Ok(Err(error)) => all.why_incomplete = Some(crate::words::sentence(&error.to_string())),
+                Ok(Err(error)) => all.why_incomplete = Some(crate::text::words::sentence(&error.to_string())),
                 Err(_) => {
                     all.why_incomplete = Some(format!("The query took longer than {} seconds.", within.as_secs()));
                     break;

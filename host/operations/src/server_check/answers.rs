@@ -7,7 +7,7 @@ use waybill_remote::{Finding, FindingStatus, Listing, REDIRECT, Session, list_an
 use waybill_rules::answers::AnswerPattern;
 
 use crate::doctor::rows::MOVE_THE_FAILURES;
-use crate::words::counted;
+use crate::text::words::counted;
 
 /// The most answers that are counted.
 const MOST_COUNTED: usize = 1000;

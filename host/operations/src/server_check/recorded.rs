@@ -12,10 +12,10 @@ use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::contract::Contract;
 use waybill_store::{self as store, Pool, RecordedCheck};
 
-use crate::action::Action;
+use crate::actions::action::Action;
+use crate::actions::message::Message;
 use crate::error::OperationError;
-use crate::message::Message;
-use crate::words;
+use crate::text::words;
 
 /// A recorded check, compared with the current contract.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

@@ -17,7 +17,7 @@ use waybill_rules::job::read_back;
 use waybill_store::{self as store, CheckedServer, DestinationState, FinishedCheck, Pool, ServerFindings};
 
 use super::{answers, queries};
-use crate::command_line::resume;
+use crate::actions::command_line::resume;
 use crate::error::{OperationError, RefusalKind};
 
 /// How long a database may take to prepare a query.
@@ -63,14 +63,16 @@ pub async fn check(
     let busy = || {
         OperationError::try_again(
             "Busy",
-            crate::message::Message::new("deliveries are using all sessions that its server allows; try again"),
+            crate::actions::message::Message::new(
+                "deliveries are using all sessions that its server allows; try again",
+            ),
         )
     };
     let _slot = store::SessionSlot::wait(pool, destination.id, Duration::from_mins(1)).await?.ok_or_else(busy)?;
     let account = destination.account();
     let reaching = reach(destination, manifest, waybill_upkeep::open_mounted(pool, destination.id, &account));
     let (reached, described) = tokio::join!(reaching, destination.examine_queries(QUERY_WITHIN));
-    if crate::query_checker::fault_of(destination, &described).is_none() {
+    if crate::bundles::query_checker::fault_of(destination, &described).is_none() {
         store::query_checks::note(pool, destination.id, &destination.version().digest, None).await?;
     }
     let recorded = store::keep_check(pool, finished(destination, by, &reached)?).await?;
@@ -277,7 +279,7 @@ fn vanished_delivery(state: &DestinationState, manifest: &Manifest) -> Option<Fi
     (manifest.limits.read_back_mib > 0 && !manifest.contract.collects).then(|| Finding {
         about: "read_back_mib".to_owned(),
         stands: FindingStatus::Contradicts,
-        sentence: format!("at {}, {}", crate::words::at(attention.since), read_back::VANISHED),
+        sentence: format!("at {}, {}", crate::text::words::at(attention.since), read_back::VANISHED),
         next: Some(format!(
             "if the server removes a file once it is downloaded, {}; if the partner itself took the file, resume the destination",
             read_back::REMEDY

@@ -8,7 +8,7 @@ use waybill_remote::contradictions;
 
 use super::recorded::findings_text;
 use super::run::{CheckReport, not_asked, waits};
-use crate::words::counted;
+use crate::text::words::counted;
 
 pub fn in_words(report: &CheckReport, destination: &Destination, manifest: &Manifest) -> String {
     let (state, account) = (report.state.as_ref(), destination.account());

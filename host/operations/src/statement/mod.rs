@@ -19,8 +19,9 @@ use waybill_store::{self as store, Pool, Timestamp};
 
 pub use self::tables::{FIGURES, figures, label, remarks};
 use crate::error::OperationError;
-use crate::words::grouped;
-use crate::{destinations, explain, times};
+use crate::text::times;
+use crate::text::words::grouped;
+use crate::{destinations, explain};
 
 const MOST_DELIVERIES: u16 = 20_000;
 

@@ -7,10 +7,10 @@ use waybill_store::rows::of_job::AmountSum;
 use waybill_store::statements::{Figures, StatedArrival, StatedDelivery};
 
 use super::Statement;
-use crate::csv;
-use crate::figures::Figure;
-use crate::row_words::amounts;
-use crate::words::{counted, grouped};
+use crate::text::csv;
+use crate::text::figures::Figure;
+use crate::text::row_words::amounts;
+use crate::text::words::{counted, grouped};
 
 /// The headers of [`figures`].
 pub const FIGURES: [&str; 5] = ["Sent", "Accepted", "Refused", "Returned", "Written off"];

@@ -9,13 +9,13 @@ use waybill_store::answers::summaries::Standing;
 use waybill_store::{AttemptEvent, Pool, ReplacementRefused};
 
 use super::wording;
-use crate::action::{Action, Input, JobRef};
+use crate::actions::action::{Action, Input, JobRef};
+use crate::actions::message::Message;
+use crate::answers::standing::{advice_on_differences, has_accepted};
 use crate::error::OperationError;
 use crate::explain::{self, Record, SeenKind, Story, partly_accepted, pieces};
-use crate::message::Message;
 use crate::server_check::cannot_overwrite;
-use crate::standing::{advice_on_differences, has_accepted};
-use crate::words;
+use crate::text::words;
 
 const NOT_MARKED: &str = "No rows were marked for resending.";
 

@@ -2,13 +2,13 @@
 
 use waybill_rules::verbs::{Effect, Obstacle, Plan, Rows, Step};
 
+use crate::actions::message::Message;
+use crate::answers::standing::AFTER_A_LOSS;
 use crate::error::{OperationError, RefusalKind};
 use crate::explain::Story;
 use crate::explain::file_set::REFUSED_MANIFEST;
-use crate::message::Message;
-use crate::row_words::money;
-use crate::standing::AFTER_A_LOSS;
-use crate::words::{bounded, counted, grouped, quoted};
+use crate::text::row_words::money;
+use crate::text::words::{bounded, counted, grouped, quoted};
 
 const MOST_LINES: usize = 10;
 
@@ -293,7 +293,7 @@ pub const fn obstacle(why: Obstacle) -> &'static str {
 /// A refusal with the code of this obstacle.
 pub fn refused(why: Obstacle, message: Message) -> OperationError {
     let code = match why {
-        Obstacle::Retired => return crate::retirement::refusal(),
+        Obstacle::Retired => return crate::destinations::retirement::refusal(),
         Obstacle::OnlyRefusal => return OperationError::refused(RefusalKind::Forbidden, "Forbidden", message),
         Obstacle::RefusalNotListed => return OperationError::try_again("Busy", message),
         Obstacle::OutcomeUnknown | Obstacle::UnknownAndBlocking => "OutcomeUnknown",

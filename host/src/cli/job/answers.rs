@@ -6,9 +6,9 @@ use waybill_api::requests::answers::{ListAnswersOfJob, ListNotices};
 use waybill_api::requests::fields::Limit;
 use waybill_api::requests::row_lists::{ListRefusedRows, ReadRowValues};
 use waybill_operations::answers::{AnswersOfJob, part_in_words, result_of_part};
-use waybill_operations::row_words::money;
 use waybill_operations::rows::{ListedRow, ProblemRows, RowsTable, TableLine};
-use waybill_operations::words::bounded;
+use waybill_operations::text::row_words::money;
+use waybill_operations::text::words::bounded;
 use waybill_store::rows::owed::WhyOwed;
 
 use crate::cli::arguments::{By, OneJob};

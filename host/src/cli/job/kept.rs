@@ -3,8 +3,8 @@
 use waybill_api::Operation;
 use waybill_api::requests::kept_files::PreviewKeptFile;
 use waybill_operations::jobs::kept::{Comparison, FilePreview, RowChange, RowChanges, caption};
-use waybill_operations::row_words::sums_and_rows;
-use waybill_operations::words::{bounded, counted};
+use waybill_operations::text::row_words::sums_and_rows;
+use waybill_operations::text::words::{bounded, counted};
 use waybill_rules::keeping::RowTable;
 
 use crate::cli::arguments::{By, OneJob};

@@ -5,8 +5,8 @@
 use serde_json::json;
 use uuid::Uuid;
 use waybill_api::requests::{job_changes, job_reads, partners};
-use waybill_operations::command_line::command;
-use waybill_operations::words::counted;
+use waybill_operations::actions::command_line::command;
+use waybill_operations::text::words::counted;
 use waybill_operations::{Action, Message, OperationError};
 use waybill_rules::job::status::Role;
 

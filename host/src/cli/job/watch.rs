@@ -11,7 +11,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use uuid::Uuid;
 use waybill_api::requests::job_reads::{JobEvents, JobProgress};
 use waybill_operations::Action;
-use waybill_operations::command_line::command;
+use waybill_operations::actions::command_line::command;
 use waybill_operations::explain::DeliveryState;
 use waybill_rules::job::status::{Role, Status};
 use waybill_rules::status::delivery::DeliveryStatus;

@@ -3,7 +3,7 @@
 use uuid::Uuid;
 use waybill_api::requests::fields::{Limit, Words};
 use waybill_api::requests::outbox;
-use waybill_operations::words::bounded;
+use waybill_operations::text::words::bounded;
 use waybill_store::dead_letters::OutboxEntry;
 
 use crate::cli::arguments::{By, Tenant, words};

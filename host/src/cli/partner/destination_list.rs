@@ -4,7 +4,7 @@ use comfy_table::Table;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use waybill_api::requests::destinations;
 use waybill_operations::destinations::{DestinationSummary, status_word};
-use waybill_operations::words::bounded;
+use waybill_operations::text::words::bounded;
 use waybill_rules::job::status::Role;
 
 use crate::cli::arguments::Tenant;

@@ -7,12 +7,13 @@ use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::partners::ShowSetup;
 use waybill_api::requests::replacements::ShowStandingOrder;
 use waybill_api::requests::schedules::{ListSchedules, ScheduleSummary};
+use waybill_operations::OperationError;
+use waybill_operations::actions::command_line;
 use waybill_operations::answers::AnswerFolder;
-use waybill_operations::destination_profile::DestinationProfile;
+use waybill_operations::destinations::destination_profile::DestinationProfile;
 use waybill_operations::destinations::status_word;
 use waybill_operations::partners::{DestinationSetup, KeyFacts};
 use waybill_operations::server_check::CheckSummary;
-use waybill_operations::{OperationError, command_line};
 use waybill_plugin::PluginError;
 
 use crate::cli::backend::Session;

@@ -2,7 +2,7 @@
 
 use waybill_api::requests::statements::ShowStatement;
 use waybill_operations::statement::{self, FIGURES, figures, label, remarks};
-use waybill_operations::words::bounded;
+use waybill_operations::text::words::bounded;
 use waybill_store::statements::Figures;
 
 use crate::cli::arguments::Tenant;

@@ -4,7 +4,7 @@ use comfy_table::Table;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use serde_json::json;
 use sha2::Digest as _;
-use waybill_operations::words::short;
+use waybill_operations::text::words::short;
 use waybill_rules::job::facts::Sha256;
 
 use crate::cli::output::{Ended, Output};

@@ -15,7 +15,7 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use junit::Junit;
 use serde_json::json;
-use waybill_operations::words::counted;
+use waybill_operations::text::words::counted;
 use waybill_rehearsal::{
     Against, Options, Progress, Recording, RehearsalError, record_session, rehearse, rehearse_quickly,
 };

@@ -1,7 +1,7 @@
 //! Composes the message that asks for the approval of files. No other message is sent about them, because waiting for
 //! an approval is not a problem.
 
-use waybill_operations::row_words::sums_and_rows;
+use waybill_operations::text::row_words::sums_and_rows;
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_store::events::Event;
 use waybill_store::owed::incidents::AwaitedApproval;

@@ -119,7 +119,7 @@ impl Mailer {
                 Ok(_) => progress.served.extend([written.clone()]),
                 Err(error) if may_concern_one_recipient(&error) => {
                     progress.is_deferred |= error.is_transient();
-                    refused.insert(written.clone(), waybill_operations::words::bounded(&error.to_string(), 300));
+                    refused.insert(written.clone(), waybill_operations::text::words::bounded(&error.to_string(), 300));
                 }
                 Err(error) => return Ok((failed(&error), refused)),
             }

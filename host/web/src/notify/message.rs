@@ -1,8 +1,8 @@
 //! Composes the messages that announce an incident and its end, for any kind of channel.
 
 use waybill_operations::owed::states::{FileState, detail, label};
-use waybill_operations::titles;
-use waybill_operations::words::{bounded, counted};
+use waybill_operations::text::titles;
+use waybill_operations::text::words::{bounded, counted};
 use waybill_rules::attention::{AttentionKind, Source};
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::zone::Zone;

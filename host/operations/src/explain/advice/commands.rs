@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 
-use crate::action::Action;
-use crate::command_line::{self, Names};
+use crate::actions::action::Action;
+use crate::actions::command_line::{self, Names};
 use crate::explain::Record;
-use crate::ids;
+use crate::text::ids;
 
 pub(super) fn with_names(record: &Record, action: &Action) -> String {
     let job = &record.job;

@@ -12,9 +12,9 @@ use waybill_store::{self as store, Pool};
 use super::{Choice, Recommendation, choose};
 use crate::error::OperationError;
 use crate::explain::{OfferedStep, Record};
-use crate::figures::Figure;
 use crate::jobs::JobSummary;
-use crate::row_words;
+use crate::text::figures::Figure;
+use crate::text::row_words;
 
 /// What to do about a job, as its explanation advises.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

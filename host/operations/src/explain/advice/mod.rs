@@ -20,7 +20,7 @@ pub(crate) use self::plans::RowPlans;
 use super::situation::{Doubt, Need, Relation, Situation, Stage};
 use super::step::{Condition, Step};
 use super::{OfferedStep, Record, file_set};
-use crate::action::Action;
+use crate::actions::action::Action;
 use crate::error::OperationError;
 
 /// What to do next. `next` has every possible step, with its conditions and consequences.
@@ -35,7 +35,7 @@ pub struct Recommendation {
     pub command: Option<String>,
     /// The action as a request, if it is one of the verbs.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub request: Option<crate::http::VerbRequest>,
+    pub request: Option<crate::actions::http::VerbRequest>,
     /// True if the action is a replacement without any risk, so that it can be requested with `only_if_unsent`.
     pub is_first_sending: bool,
 }
@@ -46,7 +46,7 @@ impl Recommendation {
         let is_first_sending =
             matches!(action, Some(Action::Replace { file_removed: false, .. })) && record.risk_of_replacing.is_none();
         let command = action.as_ref().map(|action| commands::with_names(record, action));
-        let request = action.as_ref().and_then(crate::http::verb_request);
+        let request = action.as_ref().and_then(crate::actions::http::verb_request);
         Self { advice: step.instruction.clone(), action, command, request, is_first_sending }
     }
 }

@@ -6,11 +6,11 @@ use waybill_rules::verbs::{self, Obstacle};
 use waybill_store::ComingLook;
 
 use super::plans::Plans;
-use crate::action::{Action, JobRef, Outcome};
+use crate::actions::action::{Action, JobRef, Outcome};
 use crate::explain::partner_side::PartnerAnswer;
 use crate::explain::step::{Condition, Consequence, Step};
 use crate::explain::{DeliveryState, Record, adoption, conditions, kept_file};
-use crate::words::at;
+use crate::text::words::at;
 
 impl Plans<'_> {
     pub(super) fn offers(&self) -> Vec<Step> {

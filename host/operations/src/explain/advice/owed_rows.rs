@@ -6,12 +6,12 @@ use waybill_store::rows::owed::WhyOwed;
 
 use super::plans::Plans;
 use super::recommendation::advise;
-use crate::action::{Action, Outcome};
+use crate::actions::action::{Action, Outcome};
+use crate::answers::standing::ACCEPTED_THEN_REFUSED;
 use crate::explain::file_set::REFUSED_MANIFEST;
 use crate::explain::situation::AboutRows;
 use crate::explain::step::Step;
-use crate::row_words::ADVICE_ON_MISSING_ROWS;
-use crate::standing::ACCEPTED_THEN_REFUSED;
+use crate::text::row_words::ADVICE_ON_MISSING_ROWS;
 
 impl Plans<'_> {
     pub(super) fn advise_on_rows(&self, about: AboutRows<'_>) -> Step {

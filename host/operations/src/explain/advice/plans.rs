@@ -6,7 +6,7 @@ use waybill_rules::job::status::Status;
 use waybill_rules::verbs::{self, Arrival, Delivery, Obstacle, Plan, Refusal, Statements};
 use waybill_store::Pool;
 
-use crate::action::{Action, JobRef};
+use crate::actions::action::{Action, JobRef};
 use crate::error::OperationError;
 use crate::explain::{Reach, Record};
 use crate::jobs::{self, give_up};

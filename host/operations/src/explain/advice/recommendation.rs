@@ -4,13 +4,13 @@ use waybill_rules::job::status::Status;
 use waybill_rules::verbs::{Obstacle, Refusal};
 
 use super::plans::Plans;
-use crate::action::{Action, JobRef, Outcome};
+use crate::actions::action::{Action, JobRef, Outcome};
+use crate::answers::standing::{self, ACCEPTED_THEN_REFUSED};
 use crate::explain::api_words::ApiWords;
 use crate::explain::situation::{Doubt, Need, Relation};
 use crate::explain::step::Step;
 use crate::explain::{Record, cause, file_set, partly_accepted};
-use crate::standing::{self, ACCEPTED_THEN_REFUSED};
-use crate::titles;
+use crate::text::titles;
 use crate::verbs::wording;
 
 const NOT_TWICE: &str = "Until you know, do not send it another way: they could get it twice.";

@@ -5,10 +5,10 @@ use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::verbs::{self, Effect, FoundFile, Rows, Statements};
 
 use super::plans::Plans;
-use crate::action::{Action, Outcome};
+use crate::actions::action::{Action, Outcome};
 use crate::explain::step::{Condition, Consequence, Step};
 use crate::explain::{Record, SeenKind, adoption, delivery, kept_file, partly_accepted, rows};
-use crate::words::{bounded, is_generated_key};
+use crate::text::words::{bounded, is_generated_key};
 
 /// The most characters of a delivery key.
 const KEY: usize = 200;

@@ -19,7 +19,7 @@ use waybill_store::{Pool, StoreError};
 pub use self::owed::{note_on_total, owed_by_delivery};
 pub use self::twice::arrived_twice;
 use super::Record;
-use crate::words::{counted, grouped, quoted};
+use crate::text::words::{counted, grouped, quoted};
 
 /// The most characters of a delivery key.
 const KEY: usize = 200;

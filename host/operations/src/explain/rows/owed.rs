@@ -11,8 +11,8 @@ use waybill_store::rows::owed::WhyOwed;
 
 use crate::explain::Record;
 use crate::explain::partner_side::AnswerKind;
-use crate::row_words;
-use crate::words::{counted, grouped};
+use crate::text::row_words;
+use crate::text::words::{counted, grouped};
 
 impl Record {
     /// True if the ledger filters already sent rows out of this job's file. It does not for a resend, which repeats the

@@ -2,7 +2,7 @@
 
 use waybill_store::rows::of_job::{RowNumbers, RowsOfJob, SharedRows};
 
-use crate::words::{counted, grouped, quoted};
+use crate::text::words::{counted, grouped, quoted};
 
 /// The most rows that are named in words.
 const MOST_NAMED: usize = 20;

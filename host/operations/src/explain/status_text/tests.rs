@@ -12,7 +12,7 @@ use super::*;
 use crate::explain::family::Family;
 use crate::explain::partner_side::{Awaited, SeenKind};
 use crate::explain::{Record, advice, later_looks};
-use crate::words::state;
+use crate::text::words::state;
 
 const BESIDE: [Beside; 5] = [Beside::Nothing, Beside::ToCome, Beside::MayHave, Beside::Found, Beside::Delivered];
 
@@ -67,7 +67,6 @@ fn write_steps(page: &mut String, job: &Job, partner: &PartnerSide) {
         job: job.clone(),
         held: false,
         may_have_been_replaced: false,
-        may_have_found_own_file: false,
         purged_at: None,
         destination: None,
         zone: waybill_rules::zone::Zone::default(),

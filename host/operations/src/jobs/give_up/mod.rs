@@ -18,10 +18,10 @@ use waybill_store::{self as store, Pool};
 pub use self::text::{refusal, serial_after, unexplained};
 use super::cancel::CancelRequest;
 use super::read::record;
-use crate::action::{Action, JobRef};
+use crate::actions::action::{Action, JobRef};
+use crate::actions::message::Message;
 use crate::error::OperationError;
 use crate::explain::{self, Reach, Record};
-use crate::message::Message;
 use crate::verbs::wording;
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]

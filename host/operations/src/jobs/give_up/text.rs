@@ -6,13 +6,13 @@ use waybill_store::Pool;
 use waybill_store::answers::summaries::Standing;
 use waybill_store::order::ReleasedSerial;
 
-use crate::action::{Action, Input};
+use crate::actions::action::{Action, Input};
+use crate::actions::message::Message;
 use crate::error::OperationError;
 use crate::explain::Record;
-use crate::message::Message;
-use crate::row_words;
+use crate::text::row_words;
+use crate::text::words::{bounded, counted};
 use crate::verbs::{self, wording};
-use crate::words::{bounded, counted};
 
 /// The most files that a sentence names.
 const MOST_NAMED: usize = 10;

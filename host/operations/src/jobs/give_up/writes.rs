@@ -12,12 +12,12 @@ use waybill_store::owed::problems::{self, DismissalOutcome, FileState};
 use waybill_store::rows::decisions;
 use waybill_store::{self as store, Pool, kept_files};
 
-use crate::action::{Action, JobRef};
+use crate::actions::action::{Action, JobRef};
+use crate::actions::message::Message;
 use crate::error::{OperationError, RefusalKind};
 use crate::explain::DeliveryState;
 use crate::jobs::cancel::{CancelRequest, cancel};
 use crate::jobs::read::{find, record};
-use crate::message::Message;
 
 /// How long it waits for a running job to stop, or for the rest of a set to end.
 const END_WITHIN: Duration = Duration::from_secs(15);

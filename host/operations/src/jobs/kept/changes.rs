@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::keeping::RowTable;
 
-use crate::titles::of_query;
-use crate::words::{counted, grouped, quoted};
+use crate::text::titles::of_query;
+use crate::text::words::{counted, grouped, quoted};
 
 /// How the rows of one query differ from those in a refused file.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]

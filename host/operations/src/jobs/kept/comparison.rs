@@ -8,8 +8,8 @@ use waybill_store::statements::{self, DeliveryTotals, Figures, FileComparison};
 use waybill_store::{Pool, StoreError};
 
 use crate::explain::Family;
-use crate::row_words::{money, sums_and_rows};
-use crate::words::{bounded, counted, grouped, quoted};
+use crate::text::row_words::{money, sums_and_rows};
+use crate::text::words::{bounded, counted, grouped, quoted};
 
 const MOST_EARLIER: u16 = 5;
 

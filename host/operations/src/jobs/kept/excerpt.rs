@@ -6,7 +6,7 @@ use encoding_rs::{Encoding, UTF_8};
 use flate2::read::{DeflateDecoder, MultiGzDecoder};
 
 use super::payment_terms::PaymentTerms;
-use crate::words::{bounded, shown_line};
+use crate::text::words::{bounded, shown_line};
 
 /// The lines are taken from this many bytes, so a file that unpacks to something huge costs nothing.
 const HEAD_BYTES: usize = 128 << 10;

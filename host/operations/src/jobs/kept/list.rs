@@ -9,11 +9,11 @@ use waybill_rules::policy::Conditions;
 use waybill_store::{self as store, JobFilter, Pool};
 
 use super::summary::{KeptFileSummary, files_of};
-use crate::action::JobRef;
+use crate::actions::action::JobRef;
+use crate::actions::message::Message;
 use crate::error::OperationError;
 use crate::jobs::read::find;
 use crate::jobs::resend::file_of;
-use crate::message::Message;
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct KeptFiles {

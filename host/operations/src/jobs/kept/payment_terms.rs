@@ -6,7 +6,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::words::bounded;
+use crate::text::words::bounded;
 
 const NACHA_RECORD: usize = 94;
 /// A preview lists no more than this many different terms.

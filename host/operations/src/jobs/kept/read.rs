@@ -20,10 +20,10 @@ use super::excerpt::{self, Excerpt};
 use super::list::chosen;
 use super::payment_terms::PaymentTerms;
 use super::summary::name_of_clear_text;
-use crate::action::{Input, JobRef};
+use crate::actions::action::{Input, JobRef};
+use crate::actions::message::Message;
 use crate::error::{OperationError, RefusalKind};
-use crate::message::Message;
-use crate::words::{at, counted, grouped};
+use crate::text::words::{at, counted, grouped};
 
 /// The most files of a set that one preview shows.
 const MOST_PREVIEWS: usize = 20;
@@ -115,7 +115,7 @@ impl Previews {
 pub fn caption(table: &RowTable) -> String {
     let listed = table.rows.len() as u64;
     let first = if listed < table.total { format!("The first {} of ", grouped(listed)) } else { String::new() };
-    let is_default = table.query == crate::titles::DEFAULT_QUERY;
+    let is_default = table.query == crate::text::titles::DEFAULT_QUERY;
     let query = if is_default { String::new() } else { format!(" of the query {}", table.query) };
     format!("{first}{}{query}", counted(table.total, "row"))
 }

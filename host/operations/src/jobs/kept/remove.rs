@@ -3,10 +3,10 @@
 use waybill_store::Pool;
 use waybill_store::kept_files::{self, Removal};
 
-use crate::action::{Action, JobRef};
+use crate::actions::action::{Action, JobRef};
+use crate::actions::message::Message;
 use crate::error::OperationError;
 use crate::jobs::read::find;
-use crate::message::Message;
 
 /// Removes the kept files of the job's delivery, or of its whole set. Returns what follows from that, in sentences.
 pub async fn remove(pool: &Pool, job: JobRef) -> Result<&'static str, OperationError> {

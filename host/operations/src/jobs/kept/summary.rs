@@ -9,7 +9,7 @@ use waybill_rules::keeping::KeptFile;
 use waybill_rules::policy::Conditions;
 use waybill_store::Timestamp;
 
-use crate::words::{self, counted};
+use crate::text::words::{self, counted};
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct KeptFileSummary {

@@ -3,7 +3,8 @@
 use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
 
-use waybill_operations::{OperationError, command_line};
+use waybill_operations::OperationError;
+use waybill_operations::actions::command_line;
 
 use crate::cli::arguments::UsageError;
 use crate::cli::output::Output;

@@ -1,6 +1,6 @@
 //! The end of the report, which people read first: every distinct failure in full, and whether the bundle passed.
 
-use waybill_operations::words::counted;
+use waybill_operations::text::words::counted;
 use waybill_rehearsal::{CaseReport, Report, Wrong};
 
 /// A line width that fits every terminal.

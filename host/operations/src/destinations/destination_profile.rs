@@ -18,11 +18,11 @@ use waybill_store::rows::owed::RecordSummary;
 use waybill_store::{self as store, Pool};
 
 use crate::answers::AnswerFolder;
+use crate::destinations::refused_changes::RefusedChanges;
 use crate::destinations::{self, DestinationSummary};
 use crate::error::OperationError;
-use crate::refused_changes::RefusedChanges;
 use crate::server_check::{self, CheckSummary};
-use crate::words::counted;
+use crate::text::words::counted;
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts of an answer")]
@@ -111,7 +111,7 @@ impl Keeping {
         let either = |is_set, set: &str, unset: &str| if is_set { set } else { unset }.to_owned();
         let kept = match self.keep_files_seconds {
             None => "none after their delivery".to_owned(),
-            Some(seconds) => format!("for {} after sending", crate::words::period(Duration::from_secs(seconds))),
+            Some(seconds) => format!("for {} after sending", crate::text::words::period(Duration::from_secs(seconds))),
         };
         [
             ("Kept files", kept),
@@ -156,7 +156,7 @@ impl DestinationProfile {
                 counted(record.refused, "row")
             )
         });
-        let owed = crate::row_words::owed(&record.owed)
+        let owed = crate::text::row_words::owed(&record.owed)
             .into_iter()
             .chain(refused)
             .reduce(|owed, refused| format!("{owed} {refused}"));
@@ -199,7 +199,7 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
         record_of_rows: if keyed_queries.is_empty() {
             RecordSummary::default()
         } else {
-            let change = crate::ledger_change::describe(pool, id).await?;
+            let change = crate::rows::ledger_change::describe(pool, id).await?;
             RecordSummary { change, ..store::rows::owed::summary(pool, id).await? }
         },
         keyed_queries,

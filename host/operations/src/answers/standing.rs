@@ -11,7 +11,7 @@ use waybill_rules::ids::JobId;
 use waybill_store::answers::summaries::{self, FileStanding, Silence, SilenceState, Standing};
 use waybill_store::{Pool, StoreError};
 
-use crate::words::{at, bounded, counted, grouped};
+use crate::text::words::{at, bounded, counted, grouped};
 
 pub(crate) const ANSWERS_CONFLICT: &str =
     "The partner's answers conflict: they both refused and accepted the file, or a row in it.";

@@ -1,6 +1,6 @@
 //! Sentences that refer to actions and inputs, which each front end shows in its own way.
 
-use crate::action::{Action, Input};
+use crate::actions::action::{Action, Input};
 
 /// Text with references in it.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

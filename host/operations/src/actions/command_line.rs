@@ -5,8 +5,8 @@ use uuid::Uuid;
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::verbs::RowsDecision;
 
-use crate::action::{Action, Input, JobRef, Outcome};
-use crate::message::{Message, Segment};
+use crate::actions::action::{Action, Input, JobRef, Outcome};
+use crate::actions::message::{Message, Segment};
 
 /// A message with commands for its actions, and options for its inputs.
 pub fn message(message: &Message) -> String {

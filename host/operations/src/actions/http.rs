@@ -4,8 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::action::{Action, Input, JobRef};
-use crate::message::{Message, Segment};
+use crate::actions::action::{Action, Input, JobRef};
+use crate::actions::message::{Message, Segment};
 
 /// A message with requests for its actions, and fields for its inputs.
 pub fn message(message: &Message) -> String {

@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-use crate::action::Input;
+use crate::actions::action::Input;
+use crate::actions::message::Message;
 use crate::error::OperationError;
-use crate::message::Message;
 
 /// `typed` are those of the `required` parameters that cannot be empty.
 pub(crate) fn require_parameters(scope: &Value, required: &[String], typed: &[String]) -> Result<(), OperationError> {

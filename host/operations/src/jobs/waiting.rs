@@ -12,8 +12,8 @@ use waybill_rules::job::status::Status;
 use waybill_rules::policy::{self, ClaimObstacles, Conditions, DestinationRules, EndedBy, WaitReason};
 use waybill_store::{self as store, Circumstances, PolicyFacts, Pool, StoreError, Timestamp};
 
-use crate::refused_changes::RefusedChanges;
-use crate::words::{at, bounded, quoted, stopped};
+use crate::destinations::refused_changes::RefusedChanges;
+use crate::text::words::{at, bounded, quoted, stopped};
 
 /// The most characters that are quoted from a server.
 const QUOTED: usize = 160;

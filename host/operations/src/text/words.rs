@@ -52,7 +52,7 @@ pub fn stopped(text: &str) -> String {
 }
 
 /// Joins several clauses into one sentence. After a question or an exclamation a new sentence begins.
-pub(super) fn joined(things: &[String]) -> String {
+pub(crate) fn joined(things: &[String]) -> String {
     let mut said = String::new();
     for thing in things.iter().map(|thing| thing.trim_end_matches(['.', ' '])) {
         let new_sentence = said.ends_with(['?', '!']);

@@ -1,5 +1,10 @@
 //! A tenant's destinations: their status, and resuming, enabling and disabling one.
 
+pub mod destination_profile;
+pub(crate) mod refused_changes;
+pub mod retirement;
+pub mod schedules;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -8,11 +13,13 @@ use waybill_rules::job::delivery_key::KeyPattern;
 use waybill_store::obstacles::{self, Obstacles};
 use waybill_store::{self as store, DestinationState, Pool, StoreError, Switch, SwitchOutcome};
 
-use crate::action::Action;
+use crate::actions::action::Action;
+use crate::actions::command_line;
+use crate::actions::message::Message;
+use crate::destinations::refused_changes::RefusedChanges;
 use crate::error::OperationError;
-use crate::message::Message;
-use crate::refused_changes::RefusedChanges;
-use crate::{command_line, server_check, words};
+use crate::server_check;
+use crate::text::words;
 
 /// The status of a destination that a person switched off.
 pub const DISABLED: &str = "disabled";
@@ -224,8 +231,8 @@ pub fn choose(all: &[DestinationState], typed: &str) -> Result<Option<Uuid>, Ope
         return Ok(all.iter().any(|one| one.id == id).then_some(id));
     }
     match all.iter().find(|one| one.name == typed) {
-        None if all.iter().any(|one| crate::ids::begins(one.id, typed)) => {
-            crate::ids::choose(typed, all.iter().map(|one| one.id))
+        None if all.iter().any(|one| crate::text::ids::begins(one.id, typed)) => {
+            crate::text::ids::choose(typed, all.iter().map(|one| one.id))
         }
         named => Ok(named.map(|one| one.id)),
     }

@@ -2,7 +2,7 @@
 
 use waybill_store::decisions::{Decision, DecisionKind};
 
-use crate::words::{bounded, stopped};
+use crate::text::words::{bounded, stopped};
 
 /// For example `rosa approved the file: “The total is right”.`
 pub fn in_words(decision: &Decision) -> String {

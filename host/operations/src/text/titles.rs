@@ -8,7 +8,7 @@ use time::{OffsetDateTime, PrimitiveDateTime};
 use waybill_rules::job::delivery_key::partner_key;
 use waybill_rules::zone::Zone;
 
-use crate::words::{bounded, is_generated_key};
+use crate::text::words::{bounded, is_generated_key};
 
 /// The most characters of a key or a destination's name.
 const LONGEST: usize = 200;
@@ -62,7 +62,7 @@ pub fn has_generated_key(file: &str, key: &str) -> bool {
 pub(crate) fn piece(key: &str) -> String {
     let number = key.rsplit_once("-p").filter(|(run, _)| is_generated(run)).map(|(_, number)| number);
     number.map_or_else(
-        || crate::words::quoted(key, LONGEST),
+        || crate::text::words::quoted(key, LONGEST),
         |number| format!("piece {}", number.trim_start_matches('0')),
     )
 }

@@ -3,8 +3,8 @@
 
 use waybill_store::rows::figures::{RefusalFigure, RefusalSum};
 
-use crate::row_words::money;
-use crate::words::{bounded, counted};
+use crate::text::row_words::money;
+use crate::text::words::{bounded, counted};
 
 /// A number of rows, and their amount.
 #[derive(Debug, Clone, Default)]

@@ -31,10 +31,10 @@ pub use self::diagnosis::{AcknowledgedFinding, Diagnosis, Finding};
 use self::schedules::SchedulesAndVersions;
 pub use self::storage::DATABASE_DISK_ADVICE;
 use crate::error::OperationError;
+use crate::jobs::waiting;
 use crate::owed::snoozes::Snoozes;
 use crate::owed::{attention, kinds};
-use crate::waiting;
-use crate::words::counted;
+use crate::text::words::counted;
 
 const QUEUED_TOO_LONG_SECONDS: u32 = 3600;
 /// The most files of one state that a check names.
@@ -171,7 +171,7 @@ impl Examination {
                     let why = blocked.get(&one.id)?.unwrap_or("no cause is recorded");
                     Some(format!(
                         "{}; waiting: {} queued",
-                        crate::words::bounded(why.trim_end_matches('.'), 600),
+                        crate::text::words::bounded(why.trim_end_matches('.'), 600),
                         one.queued
                     ))
                 }),
@@ -299,7 +299,12 @@ impl Examination {
         });
         let tokens = self.health.expiring_tokens.iter().map(|token| {
             let ends = if token.has_expired { "expired" } else { "expires" };
-            format!("the token {} {} {ends} at {}", token.name, crate::ids::token_label(token.id), token.expires_at)
+            format!(
+                "the token {} {} {ends} at {}",
+                token.name,
+                crate::text::ids::token_label(token.id),
+                token.expires_at
+            )
         });
         vec![
             check(

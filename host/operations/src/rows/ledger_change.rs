@@ -6,8 +6,8 @@ use waybill_rules::rows::RowsWait;
 use waybill_store::rows::change::{self, LedgerChange};
 use waybill_store::{Pool, StoreError};
 
-use crate::titles::of_query;
-use crate::words::counted;
+use crate::text::titles::of_query;
+use crate::text::words::counted;
 
 pub(crate) async fn describe(pool: &Pool, destination: Uuid) -> Result<Option<String>, StoreError> {
     Ok(change::read(pool, destination).await?.as_ref().and_then(sentence))

@@ -5,6 +5,9 @@
 //! older than the database's. If a bundle is refused, running hosts continue with the previous version unless the
 //! change asks for more protection, and a host that starts does not serve it at all.
 
+pub mod query_checker;
+pub(crate) mod unserved;
+
 use std::cmp::Ordering;
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
@@ -20,11 +23,11 @@ use waybill_store::obstacles::{self, Obstacles};
 use waybill_store::{self as store, DestinationState, JoinOutcome, Pool};
 use waybill_upkeep as upkeep;
 
+pub use crate::bundles::unserved::connectable;
+use crate::destinations::refused_changes::RefusedChanges;
 use crate::destinations::{DISABLED, RETIRED, disabled_by, is_retired, resumed_by, status, status_word};
 use crate::error::OperationError;
-use crate::refused_changes::RefusedChanges;
 use crate::server_check::{CheckSummary, summarize};
-pub use crate::unserved::connectable;
 
 /// The bundles of a partners directory, and the destinations in the database.
 pub struct Bundles {
@@ -74,7 +77,7 @@ impl Bundles {
         if signatures.is_some() {
             add_outdated(pool, &mut all, &directory).await?;
         }
-        crate::unserved::add_plugin_errors(&mut all, &in_database, &database, &directory, compiled).await?;
+        crate::bundles::unserved::add_plugin_errors(&mut all, &in_database, &database, &directory, compiled).await?;
         let here: HashSet<Uuid> =
             all.iter().flat_map(|bundle| &bundle.destinations).map(|destination| destination.id).collect();
         let (states, missing): (Vec<_>, _) = in_database.into_iter().partition(|state| here.contains(&state.id));

@@ -16,9 +16,9 @@ use waybill_store::{
     OrderInHold, Pool, RowsInHold,
 };
 
+use crate::actions::message::Message;
 use crate::error::OperationError;
-use crate::message::Message;
-use crate::words::counted;
+use crate::text::words::counted;
 
 /// Most runs that are listed for one schedule.
 const MOST_RUNS: usize = 100;

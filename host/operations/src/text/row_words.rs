@@ -6,7 +6,7 @@ use waybill_store::answers::summaries::Standing;
 use waybill_store::rows::of_job::AmountSum;
 use waybill_store::rows::owed::{LookedUpRow, OwedRow, RowStanding, WhyOwed};
 
-use crate::words::{bounded, counted, grouped};
+use crate::text::words::{bounded, counted, grouped};
 
 /// What to do about owed rows that the query no longer returns.
 pub(crate) const ADVICE_ON_MISSING_ROWS: &str = "If the partner needs the missing rows now, make the query return them \

@@ -5,9 +5,9 @@
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_store::retirements::{self, StillOwed};
 
+use crate::actions::message::Message;
 use crate::error::OperationError;
-use crate::message::Message;
-use crate::words::{at, counted};
+use crate::text::words::{at, counted};
 
 /// A line for each kind of thing that is unfinished, with what to do about it.
 pub fn in_words(owed: &StillOwed, TenantId(tenant): TenantId, DestinationId(destination): DestinationId) -> String {

@@ -10,8 +10,8 @@ use waybill_bundle::{BundleFault, DatabaseFacts, Manifest};
 use waybill_plugin::{Bundle, Destination, ExaminedBundle, PluginError, PluginSettings, Plugins};
 use waybill_store::DestinationState;
 
+use crate::actions::message::Message;
 use crate::error::OperationError;
-use crate::message::Message;
 
 /// A host's cache of compiled plugins is read, but never written. Without the cache only built-in plugins are compiled,
 /// because others can take a minute.
