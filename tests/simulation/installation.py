@@ -47,6 +47,8 @@ DO $$ BEGIN
     EXECUTE (SELECT 'TRUNCATE ' || string_agg(quote_ident(tablename), ', ') FROM pg_tables WHERE schemaname = 'public');
 END $$
 """
+# Waybill recognizes a restored dump by the object id of this table. A copy must not look like another restore.
+JOBS_OID = "'public.export_jobs'::regclass::oid::bigint"
 
 
 class Refused(Exception):
@@ -146,6 +148,8 @@ class Installation:
         offset = self.sql("SELECT last_value FROM information_schema.milliseconds_ahead")
         self.sql(f"CREATE DATABASE {name} TEMPLATE migrated")
         rows = run("pg_dump", "--data-only", "--exclude-schema", "source", self.url)
+        difference = self.sql(f"SELECT jobs_oid # {JOBS_OID} FROM public.database_origin")
+        rows += f"\nUPDATE public.database_origin SET jobs_oid = {difference} # {JOBS_OID};\n"
         run("psql", "-q1", "-v", "ON_ERROR_STOP=1", url, "-c", EMPTY.format(offset=offset), "-f", "-", feed=rows)
         yield run_there
         self.sql(f"DROP DATABASE {name} WITH (FORCE)")
