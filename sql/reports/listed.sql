@@ -47,8 +47,8 @@ BEGIN
     RETURN shown;
 END $$;
 COMMENT ON FUNCTION listed_status IS
-    'Returns the state that a list shows for a job. A refused file counts as ''disputed'', because only the host weighs '
-    'the partner''s acknowledgments.';
+    'Returns the state that a list shows for a job. A refused file counts as ''disputed'', because only the host '
+    'weighs the partner''s acknowledgments.';
 GRANT EXECUTE ON FUNCTION listed_status TO PUBLIC;
 
 CREATE FUNCTION unusual_jobs(tenant uuid, with_closed_problems boolean) RETURNS uuid[] LANGUAGE plpgsql STABLE AS $$
@@ -73,7 +73,8 @@ BEGIN
             UNION ALL
             SELECT job_id FROM waiting_for_people WHERE kind IN ('approval', 'small_export')
             UNION ALL
-            SELECT id FROM export_jobs WHERE tenant_id = tenant AND status IN ('Running', 'Delivering', 'OutcomeUnknown')
+            SELECT id FROM export_jobs
+            WHERE tenant_id = tenant AND status IN ('Running', 'Delivering', 'OutcomeUnknown')
         ),
         -- The state of a member or a piece is also that of its set or run.
         keys AS (

@@ -119,7 +119,7 @@ async fn rpl_01_a_replacement_needs_file_removed_while_the_refused_file_is_still
     let gone = db.unknown(true).await?;
     seen(&db, gone, Some("refused"), gone.job, ours(gone.job)).await?;
     seen(&db, gone, Some("refused"), gone.job, Found::Absent).await?;
-    let told = db.explain(gone.job)?.says(0, &["no file with that name", "waybill job resend"]);
+    let told = db.explain(gone.job)?.says(0, &["no file with that name", "waybill job retry"]);
     told.omits(&["--file-removed", "remove the file first"]);
     db.resent_anyway(gone.job, &["--cannot-upload", "its host was scrapped"])?;
     Ok(())

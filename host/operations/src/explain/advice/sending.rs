@@ -135,7 +135,8 @@ impl Plans<'_> {
         let (action, instruction) = if self.may_repeat_accepted_rows() || self.facts.is_retired {
             return None;
         } else if named.replacing.has_unknown_job {
-            return replaces_own_file.then(|| self.replacement(true));
+            // A refused file is settled first, and then retried.
+            return (replaces_own_file && !record.is_refused()).then(|| self.replacement(true));
         } else if self.can_copy && record.is_resend_without_name() {
             let instruction = "The partner still has a file of that name. Send it again once they have removed it, or \
                  under another name.";
