@@ -20,6 +20,8 @@ VACUUM;"""
 def scripts(tenant: str, destination: str, size: int) -> dict[str, tuple[str, str]]:
     """Each with the login that runs it. `:done` counts the runs, over all turns."""
     listed = [tenant, "'{}'", "'{}'", *["NULL"] * 4, 50, "NULL", "NULL"]
+    searched = ["'000000007'", "'000000007'", "NULL", "NULL", True]
+    any_state = ["NULL", "'{}'", "'{Completed}'"]
     claim = statement("claim", "job(:n)", "job(:n)", 1, "'me'", 60, "'{}'", "job(:n)")
     return {
         "receive a wake-up": ("worker", statement("receive_wakeups", "'me'", "job(0)", f"ARRAY[{destination}]", 8, 30)),
@@ -27,8 +29,8 @@ def scripts(tenant: str, destination: str, size: int) -> dict[str, tuple[str, st
         "claim at random": ("worker", f"\\set n 10 * random(2, {size // 10})\n{claim}"),
         "sweep": ("recovery", statement("sweep", 1800, 500, True)),
         "recovery's scan": ("recovery", statement("find_expired", "NULL", "job(0)", 100)),
-        "list 50 jobs": ("api", statement("list_jobs", *listed)),
-        "search": ("api", statement("list_jobs", *listed, "'000000007'", "'000000007'", "NULL", "NULL", True)),
+        "list 50 jobs": ("api", statement("list_jobs", *listed, *["NULL"] * 4, False, *any_state)),
+        "search": ("api", statement("list_jobs", *listed, *searched, *any_state)),
     }
 
 

@@ -5,6 +5,9 @@ use serde_json::Value;
 use sqlx::{AssertSqlSafe, Executor, Row};
 use waybill_tests::{SeededDatabase, failover};
 
+/// The last two arguments of `list_jobs`, for a search that includes delivered jobs.
+const ANY_STATE: &str = "'{}', '{Completed}'";
+
 #[tokio::test]
 async fn out_12_dead_letters_retries_and_old_jobs_do_not_slow_down_frequent_statements() -> anyhow::Result<()> {
     measure(&SeededDatabase::new().await?, 200_000).await
@@ -24,12 +27,14 @@ async fn measure(db: &SeededDatabase, jobs: u32) -> anyhow::Result<()> {
         + "SET jit = off; SET max_parallel_workers_per_gather = 0")
     .await?;
     let (tenant, served) = (db.tenant, format!("'{{{}}}'", db.destination));
-    let built = |filter: &str, by: &str| {
-        format!("'{tenant}', {filter}, NULL, NULL, NULL, 50, NULL, NULL, NULL, NULL, NULL, NULL, false, {by}")
+    let search = |filter: &str, by: &str, states: &str| {
+        format!("'{tenant}', {filter}, NULL, NULL, NULL, 50, NULL, NULL, NULL, NULL, NULL, NULL, false, {by}, {states}")
     };
+    let built = |filter: &str, by: &str| search(filter, by, ANY_STATE);
     let list = |filter: &str| built(filter, "NULL");
     let masked_search = format!(
-        "'{tenant}', '{{}}', '{{}}', NULL, NULL, NULL, NULL, 50, NULL, NULL, '000000007', NULL, NULL, NULL, true, NULL"
+        "'{tenant}', '{{}}', '{{}}', NULL, NULL, NULL, NULL, 50, NULL, NULL, '000000007', NULL, NULL, NULL, true, NULL, \
+         {ANY_STATE}"
     );
     let number = |report: &Value, key: &str| report[0]["Plan"][key].as_f64().unwrap();
     let mut too_many = Vec::new();
@@ -41,7 +46,12 @@ async fn measure(db: &SeededDatabase, jobs: u32) -> anyhow::Result<()> {
         // The rows are the job itself, the latest hundred jobs, and the old job with the same content.
         ("history/key_history", "job(2), job(2), NULL, NULL, NULL".to_owned(), 102, 2000),
         ("jobs/list_jobs", list("'{}', ARRAY[job(0)], NULL"), 0, 30),
-        ("jobs/list_jobs", list("'{Failed,OutcomeUnknown}', '{}', NULL"), 1, 30),
+        (
+            "jobs/list_jobs",
+            search("'{Failed,OutcomeUnknown}', '{}', NULL", "NULL", "'{}', '{Failed,OutcomeUnknown}'"),
+            1,
+            30,
+        ),
         ("jobs/list_jobs", list("'{}', '{}', '000000007'"), 1, 30),
         ("jobs/list_jobs", list("'{}', '{}', NULL"), 50, 300),
         ("jobs/list_jobs", built("'{}', '{}', NULL", "'revision:0 %'"), 50, 300),
