@@ -1387,8 +1387,7 @@ CREATE TABLE incidents (
     id bigint NOT NULL,
     -- The tenant of its problems. It is null for findings of the doctor.
     tenant_id uuid,
-    -- Problems and findings are grouped by this key, which is a message without its names and numbers, or the name of a
-    -- check.
+    -- Problems and findings are grouped by this key. It is the state and the kind of a cause, or the name of a check.
     cause text NOT NULL,
     -- The state of its first problem.
     state text,
@@ -1535,7 +1534,7 @@ CREATE TABLE kept_files (
     keep interval NOT NULL,
     -- When it was built.
     built_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    -- Why a person must approve it: it is small, or has the content of another delivery.
+    -- Why a person must approve it, in sentences. For example, it is small, or has the content of another delivery.
     waits_because text,
     -- It was built under approval = true.
     needs_second_person boolean NOT NULL,
@@ -1549,6 +1548,9 @@ CREATE TABLE kept_files (
     token_issued_by text,
     -- For an approver: the first rows from which the file, or its whole set, was built.
     rows_upload_id uuid,
+    -- The warnings in waits_because on which a decision depends: same_content, earlier_settings and untrusted_bundle.
+    -- Null means none.
+    approval_causes text[],
     CONSTRAINT ck_kept_files_approved CHECK ((((approved_by IS NULL) = (approved_at IS NULL)) AND ((approved_by IS NOT NULL) OR (NOT approved_by_second_person)))),
     CONSTRAINT ck_kept_files_fixed CHECK ((is_fixed OR ((waits_because IS NULL) AND (NOT needs_second_person))))
 );

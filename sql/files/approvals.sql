@@ -226,8 +226,9 @@ BEGIN
                 -- The new reason says more than the warning of `sql/settings/versions.sql`.
                 nullif(regexp_replace(waits_because, ' ?The file was built under earlier settings.*right[.]', ''), '')
             ),
+            approval_causes = array_append(approval_causes, 'untrusted_bundle'),
             approved_by = NULL, approved_at = NULL, approved_by_second_person = false, token_issued_by = NULL
-        WHERE job_id = ANY (unsent) AND is_fixed AND strpos(coalesce(waits_because, ''), why) = 0
+        WHERE job_id = ANY (unsent) AND is_fixed AND ('untrusted_bundle' = ANY (approval_causes)) IS NOT TRUE
         RETURNING job_id
     )
     SELECT array_agg(job_id) INTO marked FROM changed;

@@ -80,7 +80,7 @@ BEGIN
         file := jsonb_populate_record(NULL::kept_files, files -> (place - 1));
         INSERT INTO kept_files (
             job_id, upload_id, clear_upload_id, name, member, part, row_count, serial, is_encrypted, is_fixed, keep,
-            waits_because, needs_second_person, rows_upload_id
+            waits_because, approval_causes, needs_second_person, rows_upload_id
         )
         VALUES (
             CASE
@@ -89,7 +89,7 @@ BEGIN
             END,
             file.upload_id, file.clear_upload_id, file.name, file.member, file.part, file.row_count,
             (SELECT serial FROM turns WHERE original_job_id = coalesce(this_job.replaces_job_id, of_job)),
-            file.is_encrypted, fixed, keep_for, why, second_person, file.rows_upload_id
+            file.is_encrypted, fixed, keep_for, why, file.approval_causes, second_person, file.rows_upload_id
         );
     END LOOP;
     PERFORM announce_wait_for_approval(of_job);
@@ -206,6 +206,7 @@ BEGIN
     RETURN (
         SELECT to_jsonb(kept) || jsonb_build_object(
             'rows', row_count,
+            'approval_causes', coalesce(approval_causes, '{}'),
             'content', public.describe_upload(upload_id),
             'clear_text', public.describe_upload(clear_upload_id),
             'row_tables', public.describe_upload(rows_upload_id),

@@ -217,7 +217,8 @@ BEGIN
     INTO joined_incident, joint_incident
     FROM incidents AS incident
     WHERE tenant_id = this_problem.tenant_id
-      AND cause = of_cause
+      -- An incident from before 0.8.0 has another key for its cause, and is recognized by its message.
+      AND (cause = of_cause OR (state, why) = (seen_state, reason))
       AND (
           announced IS NULL
           -- Joining an announced incident sends no new message. So the problem joins one only if that already has an
@@ -268,7 +269,7 @@ END $$;
 COMMENT ON FUNCTION announce_problem IS
     'Announces a problem, and adds it to the incident of its cause. Returns false, and does nothing, if it is already '
     'announced or its state or job differs from what the watcher saw (`seen_state`, `seen_job`). `reason` is the '
-    'sentence for people, and `of_cause` is the cause without names and numbers, by which problems are grouped.';
+    'sentence for people, and `of_cause` is the key of the cause, by which problems are grouped.';
 GRANT EXECUTE ON FUNCTION announce_problem TO waybill_recovery;
 
 CREATE FUNCTION message_type(event_type text, summary jsonb) RETURNS text

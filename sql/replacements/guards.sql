@@ -125,9 +125,9 @@ BEGIN
     -- An approval allows the file to arrive once. If it may have arrived already, the copy does not inherit the
     -- approval.
     IF arrival_of_delivery(NEW.tenant_id, NEW.delivery_key) <> 'never' THEN
-        SELECT NULL, NULL, NULL, false, NULL
+        SELECT NULL, NULL, NULL, false, NULL, NULL
         INTO kept.token_issued_by, kept.approved_by, kept.approved_at, kept.approved_by_second_person,
-             kept.waits_because;
+             kept.waits_because, kept.approval_causes;
     END IF;
     IF kept.job_id IS NOT NULL THEN
         -- Copy the kept file to the replacement, which must send exactly that file (`is_fixed`).

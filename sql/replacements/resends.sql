@@ -3,6 +3,20 @@
 --
 -- A resend of a set is a set too, with a member job for each file but the last (see sql/sets/members.sql).
 
+CREATE FUNCTION has_outdated_rows(of_job uuid) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM kept_files JOIN row_files USING (upload_id)
+        -- The argument true (is_resend) asks for this check.
+        WHERE job_id = of_job AND obstacle_of_rows(batch_id, positions, true) = 'outdated'
+    );
+END $$;
+COMMENT ON FUNCTION has_outdated_rows IS
+    'True if a newer version of a row in the job''s kept file has been sent since. A resend must not repeat the older '
+    'one.';
+GRANT EXECUTE ON FUNCTION has_outdated_rows TO waybill_api, waybill_corrector, waybill_reader;
+
 CREATE FUNCTION create_resend(
     new_job uuid, of_job uuid, person text, reason text, other_name text, whole_set boolean, OUT outcome text,
     OUT about uuid
@@ -67,10 +81,7 @@ BEGIN
     IF FOUND THEN
         RETURN;
     END IF;
-    -- A resend must not repeat an older version of a row. The argument true (is_resend) asks for that check.
-    SELECT 'Outdated', one.id INTO outcome, about
-    FROM unnest(sent) AS one JOIN kept_files AS kept ON kept.job_id = one.id JOIN row_files USING (upload_id)
-    WHERE obstacle_of_rows(batch_id, positions, true) = 'outdated' LIMIT 1;
+    SELECT 'Outdated', one.id INTO outcome, about FROM unnest(sent) AS one WHERE has_outdated_rows(one.id) LIMIT 1;
     IF FOUND THEN
         RETURN;
     END IF;

@@ -273,11 +273,12 @@ BEGIN
     -- The former version may have been signed with a stolen key, and its files do not change with it.
     UPDATE kept_files
     SET waits_because = concat_ws(' ', waits_because, format(
-        'The file was built under earlier settings, signed by %s. Refuse it unless those were right.',
-        array_to_string(former.signed_by, ', ')
-    ))
+            'The file was built under earlier settings, signed by %s. Refuse it unless those were right.',
+            array_to_string(former.signed_by, ', ')
+        )),
+        approval_causes = array_append(approval_causes, 'earlier_settings')
     WHERE former.signed_by IS NOT NULL AND needs_second_person AND approved_by IS NULL
-      AND coalesce(waits_because, '') !~ 'built under (earlier settings|a bundle that is no longer trusted)'
+      AND (approval_causes && '{earlier_settings, untrusted_bundle}') IS NOT TRUE
       AND job_id IN (SELECT id FROM export_jobs WHERE destination_id = stored.destination_id AND status = 'Queued');
 
     -- `destinations` keeps the rules of the highest revision, so its trigger `follow_rules` does not see the schedules

@@ -15,6 +15,8 @@ STATES = (
 )
 # Besides those that need attention, the steps of this many of a destination's newest jobs are tried.
 NEWEST_JOBS = 2
+# These are only planned, because a resumption has a host check the server, and the copy of the database has no host.
+RESUMPTIONS = ("enable_destination", "resume_destination", "confirm_ledger")
 # A person repeats a command with these options if its refusal asks for them.
 ASKED_BY_REFUSALS = {"EarlierAttemptsOpen": ["--cannot-upload", "the partner has closed its upload"]}
 
@@ -43,6 +45,8 @@ def planned_commands(partner: Partner) -> list[str]:
             if "/jobs/" in step.get("verb", {}).get("path", ""):
                 ask_for_plans(partner, step["verb"], step["action"])
                 commands.append(step["command"])
+            elif step.get("action", {}).get("kind") in RESUMPTIONS:
+                ask_for_plans(partner, step["verb"], step["action"])
         if way_out := story.get("way_out"):
             ask_for_plans(partner, {"path": f"/v1/jobs/{way_out['job']}/actions/give-up", "body": {}}, way_out)
             commands.append(story["dismissal"])

@@ -81,7 +81,17 @@ impl Gateway {
 
     /// The file is read only once the caller is admitted.
     pub fn perform_with(&self, call: Call, file: Option<Content>) -> BoxFuture<'_, Result<Value>> {
-        Box::pin(async move { Ok(self.exchange(call, file).await?.0) })
+        Box::pin(async move {
+            let mut result = self.exchange(call, file).await;
+            // If the names cannot be read, the commands keep their ids, with which they work just as well.
+            if let Err(OperationError::Refused(refusal)) = &mut result
+                && refusal.kind != RefusalKind::Unavailable
+                && let Err(error) = refusal.message.add_names(&self.pool).await
+            {
+                tracing::debug!(%error, "the names of a tenant and a destination could not be read");
+            }
+            Ok(result?.0)
+        })
     }
 
     /// Performs a request whose answer is a file. Its entry is in the audit when this returns.

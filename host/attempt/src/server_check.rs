@@ -42,7 +42,7 @@ pub(super) async fn proof(
     if against.is_empty() {
         return Ok(known.proof);
     }
-    Err(AttemptEnd::Released(ReleaseReason::Attention { why: describe_contradictions(context, &against) }))
+    Err(AttemptEnd::Released(ReleaseReason::Attention { why: describe_contradictions(&against) }))
 }
 
 /// Makes sure that the store can safely take a file in parts.
@@ -55,7 +55,7 @@ pub(super) async fn try_parts(
     let scratch = scratch_names(context, record, final_name).await?;
     let reason = match remote::check_parts(session, &scratch, &context.bundle.manifest.contract).await {
         Ok(found) if found.stands != remote::FindingStatus::Contradicts => return Ok(()),
-        Ok(found) => ReleaseReason::Attention { why: describe_contradictions(context, &[&found]) },
+        Ok(found) => ReleaseReason::Attention { why: describe_contradictions(&[&found]) },
         Err(error) => ReleaseReason::LookFailed { why: describe_failure(&error) },
     };
     Err(AttemptEnd::Released(reason))
@@ -125,7 +125,7 @@ async fn check(
     match checked {
         Ok(remote::CheckResult { proof, seen }) => Ok(KnownServer { proof, seen: Some(seen) }),
         Err(error) if error.needs_attention() || matches!(error, RemoteError::Refused { code: None, .. }) => {
-            let why = format!("{}. Fix it, then run: {}", describe_failure(&error), resume_command(context));
+            let why = format!("{}. Fix it, then resume the destination", describe_failure(&error));
             Err(AttemptEnd::Released(ReleaseReason::Attention { why }))
         }
         Err(error) => Err(AttemptEnd::Released(ReleaseReason::LookFailed { why: describe_failure(&error) })),
@@ -142,7 +142,7 @@ fn describe_failure(error: &RemoteError) -> String {
 }
 
 /// Tells an operator where the server contradicts the contract, and what to do.
-fn describe_contradictions(context: &AttemptContext, against: &[&Finding]) -> String {
+fn describe_contradictions(against: &[&Finding]) -> String {
     let describe = |finding: &&Finding| {
         let next = finding.next.as_deref().map_or_else(String::new, |next| format!(" ({next})"));
         format!("{}: {}{next}", finding.about, finding.sentence)
@@ -151,14 +151,9 @@ fn describe_contradictions(context: &AttemptContext, against: &[&Finding]) -> St
     if against.len() > MOST_LISTED {
         points.push(format!("and {} more", against.len() - MOST_LISTED));
     }
-    let resume = resume_command(context);
     format!(
         "the server does not behave as the contract says: {}. Have the partner fix it, or correct partner.toml. Then \
-         run: {resume}",
+         resume the destination",
         points.join("; ")
     )
-}
-
-fn resume_command(context: &AttemptContext) -> String {
-    format!("waybill partner resume {} --tenant {} --as YOU", context.destination.id, context.destination.tenant)
 }

@@ -10,6 +10,7 @@ use waybill_api::requests::{access, bulk, job_changes, kept_files, owed_rows, pa
 use waybill_api::verbs::Performed;
 use waybill_api::{ENDPOINTS, Operation, Route};
 use waybill_operations::OperationError;
+use waybill_operations::explain::Mention;
 use waybill_operations::jobs::kept::Previews;
 use waybill_operations::partners::Preview;
 use waybill_operations::text::{row_words, words};
@@ -224,6 +225,7 @@ fn confirmation(done: &Done<Performed>, code: &str) -> Html {
 /// Shows the plan or the result of a verb such as retry or resend.
 fn verb(visit: &Visit<'_>, done: &Done<Performed>) -> Html {
     let Performed { plan, created_jobs, more, .. } = &done.about;
+    let visit = &visit.mentioning(created_jobs.iter().copied().map(Mention::job));
     let (is_plan, is_blocked) = (done.outcome == "DryRun", more.get("is_blocked") == Some(&true.into()));
     html! {
         div.note.idle[is_plan].warn[is_blocked].good[!is_plan && !is_blocked] {

@@ -7,8 +7,9 @@ use uuid::Uuid;
 use waybill_api::requests::installation::{ListTenants, Tenant};
 use waybill_api::requests::job_reads::JobEvents;
 use waybill_api::{Call, Caller, Gateway, Operation, Route};
+use waybill_operations::explain::Mention;
 use waybill_operations::rows::RowFilter;
-use waybill_operations::text::ids;
+use waybill_operations::text::{ids, titles};
 use waybill_operations::{JobRef, Message, OperationError};
 use waybill_rules::zone::Zone;
 
@@ -32,6 +33,15 @@ pub struct Visit<'a> {
     pub(crate) tenant: Option<Uuid>,
     /// The page is about every tenant that the visitor may see. `tenant` is then the first of them.
     pub(crate) spans_tenants: bool,
+    pub(crate) mentions: Arc<[Link]>,
+}
+
+/// A link that takes the place of a job's or an answer's id in a message.
+pub(crate) struct Link {
+    pub id: Uuid,
+    pub text: String,
+    pub words: String,
+    pub to: String,
 }
 
 impl<'a> Visit<'a> {
@@ -48,6 +58,7 @@ impl<'a> Visit<'a> {
             tenants: Arc::default(),
             tenant: None,
             spans_tenants: false,
+            mentions: Arc::default(),
         };
         visit.tenants = visit.ask(ListTenants {}).await?.into();
         let wanted = visit.parameter("tenant");
@@ -87,6 +98,35 @@ impl<'a> Visit<'a> {
     /// The same visit, for the links and forms of a row that belongs to this tenant.
     pub(crate) fn within(&self, tenant: Uuid) -> Self {
         Self { tenant: Some(tenant), spans_tenants: false, ..self.clone() }
+    }
+
+    /// The same visit, for messages that may name these jobs and answers. Ids and generated keys mean nothing to a
+    /// person, so their links have words instead.
+    pub(crate) fn mentioning(&self, mentions: impl IntoIterator<Item = Mention>) -> Self {
+        let links = |mention| {
+            let (id, to, texts) = match mention {
+                Mention::Answer { answer } => (
+                    answer,
+                    self.link(&format!("/answers/{answer}"), &[]),
+                    vec![(format!("answer {answer}"), "answer")],
+                ),
+                Mention::Job { job, delivery_key } => {
+                    let mut texts = vec![(format!("job {job}"), "job"), (format!("Job {job}"), "The job")];
+                    texts.push((job.to_string(), "this one"));
+                    if let Some(key) = delivery_key.filter(|key| titles::has_generated_key(key, key)) {
+                        let forms = [
+                            ("delivery “", "”", "delivery"),
+                            ("delivery ", "", "delivery"),
+                            ("resend, ", ",", "resend"),
+                        ];
+                        texts.extend(forms.map(|(before, after, words)| (format!("{before}{key}{after}"), words)));
+                    }
+                    (job, self.job_link(job), texts)
+                }
+            };
+            texts.into_iter().map(move |(text, words)| Link { id, text, words: words.to_owned(), to: to.clone() })
+        };
+        Self { mentions: mentions.into_iter().flat_map(links).collect(), ..self.clone() }
     }
 
     /// The tenant that links and requests name. On a page about all tenants they name none.

@@ -5,9 +5,9 @@
 use uuid::Uuid;
 use waybill_plugin::{Registry, ServedDestination};
 use waybill_rules::ids::JobId;
+use waybill_rules::keeping::ApprovalCause;
 use waybill_rules::pieces::RunStep;
 use waybill_rules::policy::{self, Decision, FileTerms, PolicyInput, Rejection};
-use waybill_rules::stored_text::UNTRUSTED_BUNDLE;
 use waybill_store::{self as store, PolicyFacts, Pool, StoreError};
 
 /// Asks policy, and then applies the rules that depend on the served bundle or on the delivery's other jobs.
@@ -50,7 +50,7 @@ pub(super) async fn decide(
 /// Says why the job's file needs an approval after a signer was revoked, unless it has been asked for already.
 fn untrusted_file(read: &PolicyFacts, served: &ServedDestination, registry: &Registry) -> Option<String> {
     let kept = read.conditions.fixed_file()?;
-    if kept.waits_because.as_ref().is_some_and(|why| why.contains(UNTRUSTED_BUNDLE)) {
+    if kept.waits_for(ApprovalCause::UntrustedBundle) {
         return None;
     }
     registry.objection_to_file(&served.bundle, read.conditions.built_by.as_ref()?)

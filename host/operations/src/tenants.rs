@@ -44,8 +44,13 @@ pub(crate) async fn name_in_commands(pool: &Pool, tenant: Uuid) -> Result<Option
     if names.iter().any(|name| !name.is_ascii() || crate::text::ids::range(name).is_ok()) {
         rivals = list(pool).await?;
     }
-    let name = names.into_iter().find(|name| choose(&rivals, Some(name)) == Ok(tenant));
-    Ok(Some(name.unwrap_or_else(|| tenant.to_string())))
+    Ok(Some(unique_name(&rivals, tenant)))
+}
+
+/// A name of the tenant that means no other, or else its id.
+pub fn unique_name(tenants: &[Tenant], tenant: Uuid) -> String {
+    let mut names = tenants.iter().filter(|one| one.id == tenant).flat_map(|own| &own.names);
+    names.find(|name| choose(tenants, Some(name)) == Ok(tenant)).cloned().unwrap_or_else(|| tenant.to_string())
 }
 
 fn listed(tenants: &[&Tenant]) -> String {

@@ -107,6 +107,8 @@ pub struct KeptFile {
     /// Sentences that say why it waits: the file is small, has the content of another delivery, follows one that was
     /// refused, or was built under a revoked signer's bundle.
     pub waits_because: Option<String>,
+    #[serde(default)]
+    pub approval_causes: Vec<ApprovalCause>,
     pub approved_by: Option<String>,
     /// The author of the job who had issued the approver's token, if one had.
     pub token_issued_by: Option<String>,
@@ -114,12 +116,32 @@ pub struct KeptFile {
     pub approved_at: Option<OffsetDateTime>,
 }
 
+/// The warnings about a waiting file on which a decision depends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ApprovalCause {
+    /// An earlier delivery had the same content.
+    SameContent,
+    /// The destination's signed settings have changed since the build.
+    EarlierSettings,
+    /// The key of a signer of its bundle has been revoked since the build.
+    UntrustedBundle,
+}
+
 impl KeptFile {
+    pub fn waits_for(&self, cause: ApprovalCause) -> bool {
+        self.approval_causes.contains(&cause)
+    }
+
     /// Says why the file waits, and for whom.
     pub fn approval_sentence(&self) -> String {
+        self.waits_because.as_ref().map_or_default(|why| format!("{why} ")) + &self.awaited_approver()
+    }
+
+    /// Says for whom the file waits.
+    pub fn awaited_approver(&self) -> String {
         let who = if self.needs_second_person { "a second person" } else { "a person" };
-        let because = self.waits_because.as_ref().map_or_default(|why| format!("{why} "));
-        format!("{because}The file is waiting for {who} to approve it.")
+        format!("The file is waiting for {who} to approve it.")
     }
 }
 

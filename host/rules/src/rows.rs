@@ -180,51 +180,71 @@ impl RowsWait {
         !matches!(self, Self::Restored | Self::EarlierFiles | Self::FirstFile)
     }
 
-    pub const fn sentence(self) -> &'static str {
+    /// The cause, and the commands that end the wait.
+    pub fn sentence(self) -> String {
+        format!("{} {}", self.cause(), self.hint())
+    }
+
+    pub const fn cause(self) -> &'static str {
         match self {
             Self::Restored => {
-                "The database was restored, so the ledger may be missing rows that were sent. Jobs are paused. If \
-                 `waybill database recover` and the partner's answers do not fill the gap, add those rows with \
-                 `waybill row skip --keys`, then run `waybill partner resume NAME --rows-complete`."
+                "The database was restored, so the ledger may be missing rows that were sent. Jobs are paused."
             }
             Self::EarlierFiles => {
                 "The ledger may be missing rows that were sent or written off, because it is new or was purged, or a \
-                 skip had unknown keys. Jobs are paused, because those rows would be sent. Add them with `waybill row \
-                 skip --keys`, then run `waybill partner resume NAME --rows-complete`."
+                 skip had unknown keys. Jobs are paused, because those rows would be sent."
             }
             Self::FirstFile => {
                 "The ledger is new, so the first scheduled file would have every row that the query returns, however \
-                 old. Jobs are paused. To send those rows, run `waybill partner resume NAME --rows-complete --reason \
-                 WHY`. If the partner already has them, record them as sent with `waybill row skip NAME --all --reason \
-                 WHY`, or only some of them with `--keys FILE` in place of `--all`."
+                 old. Jobs are paused."
             }
             Self::OtherReceiver => {
                 "The destination has a new address. Is this the same receiver? Answer yes to send only new rows \
                  there, even if a new bank or provider is taking over. If no, every row that the query returns is \
-                 sent there, including rows that were already sent, written off or put on hold. Jobs wait for \
-                 `waybill partner resume NAME --answer yes|no`."
+                 sent there, including rows that were already sent, written off or put on hold."
             }
             Self::OtherSource => {
                 "A query now reads a different database, or has a new name and new SQL. Does it have the same rows \
-                 under the same keys? If yes, no row is sent again. If no, every row that the query returns is sent. \
-                 Jobs wait for `waybill partner resume NAME --answer yes|no`."
+                 under the same keys? If yes, no row is sent again. If no, every row that the query returns is sent."
             }
             Self::OtherKeyType => {
                 "A column of the row_key has changed its type. Is every key written exactly as before, with the same \
                  spaces and zeros? If yes, the existing ledger is kept. If no, a new ledger starts, and you must add \
-                 the rows that were already sent. Jobs wait for `waybill partner resume NAME --answer yes|no`."
+                 the rows that were already sent."
             }
             Self::Takeover => {
                 "Another destination has sent rows under this name or to this folder. Does this destination replace \
                  it, sending the same rows to the same receiver? If yes, it takes over the ledger. If no, every row \
-                 that the query returns is sent. Jobs wait for `waybill partner resume NAME --answer yes|no`."
+                 that the query returns is sent."
             }
             Self::Purged => {
                 "Old rows have been purged from the ledger, and a job has new parameters or its query has lost its \
                  watermark. Does the partner already have old rows that it selects? If no, every row that the ledger \
                  lacks is sent, and so purged rows are sent again. If yes, a query with a watermark continues from the \
-                 last file, and for one without you must then skip the old rows. Jobs wait for `waybill partner \
-                 resume NAME --answer yes|no`, or until the change is undone."
+                 last file, and for one without you must then skip the old rows."
+            }
+        }
+    }
+
+    pub const fn hint(self) -> &'static str {
+        match self {
+            Self::Restored => {
+                "If `waybill database recover` and the partner's answers do not fill the gap, add those rows with \
+                 `waybill row skip --keys`, then run `waybill partner resume NAME --rows-complete`."
+            }
+            Self::EarlierFiles => {
+                "Add them with `waybill row skip --keys`, then run `waybill partner resume NAME --rows-complete`."
+            }
+            Self::FirstFile => {
+                "To send those rows, run `waybill partner resume NAME --rows-complete --reason WHY`. If the partner \
+                 already has them, record them as sent with `waybill row skip NAME --all --reason WHY`, or only some \
+                 of them with `waybill row skip NAME --keys FILE --reason WHY`."
+            }
+            Self::OtherReceiver | Self::OtherSource | Self::OtherKeyType | Self::Takeover => {
+                "Jobs wait for `waybill partner resume NAME --answer yes|no`."
+            }
+            Self::Purged => {
+                "Jobs wait for `waybill partner resume NAME --answer yes|no`, or until the change is undone."
             }
         }
     }

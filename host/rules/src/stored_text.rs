@@ -3,6 +3,8 @@
 //! Databases and journals of earlier releases have these messages without a code, so **no phrase here may change**. The writer
 //! and the reader of a message both take its phrase from here. A new decision needs a type or a code instead.
 
+use uuid::Uuid;
+
 use crate::attention::AttentionKind;
 
 /// Followed by `(KIND): "MESSAGE"`. It introduces a plugin's own text, which may quote a row.
@@ -30,10 +32,8 @@ pub const SERVER_LOG: &str = "database server's log";
 pub const FOLDER_IS_MISSING: &str = "is missing: set the option make_directories";
 /// Follows the delivery of ours that occupies a name.
 pub const NAME_IS_OURS: &str = "already has the final name";
-/// Why a file awaits an approval, followed by the earlier delivery.
-pub const SAME_CONTENT: &str = "the same content as the delivery";
-/// Why a file awaits an approval, or has needed one, after a signer's key was revoked.
-pub const UNTRUSTED_BUNDLE: &str = "built under a bundle that is no longer trusted";
+/// Begins the reason for which a destination needs attention after such a file.
+pub const VANISHED: &str = "a file vanished when Waybill read it back";
 
 /// Between a server and its reply.
 pub const ANSWERED: &str = "answered";
@@ -126,4 +126,60 @@ pub fn subjects_of_old_snooze<'a>(check: &AttentionKind, wording: &'a str) -> im
     let lacked_cause = matches!(check, AnswerNeedsPerson | SmallExport | RowsHeld | RowsQuestion);
     let shorter = wording.rmatch_indices(": ").filter(move |_| lacked_cause).filter_map(|(end, _)| wording.get(..end));
     std::iter::once(wording).chain(shorter)
+}
+
+/// How a finding identifies a token. Snoozes are stored under the finding's text, so it has no other identity.
+pub fn token_label(id: Uuid) -> String {
+    format!("({:.8})", id.to_string())
+}
+
+pub fn is_about_token(finding: &str, id: Uuid) -> bool {
+    finding.contains(&token_label(id))
+}
+
+/// How a stored message refers to another delivery.
+pub fn with_job(delivery_key: &str, job: Uuid) -> String {
+    format!("{delivery_key} (job {job})")
+}
+
+/// Divides a message into the text before the id of [`with_job`], that id, and the rest.
+pub fn split_at_job(message: &str) -> Option<(&str, Uuid, &str)> {
+    let (before, rest) = message.split_once(" (job ")?;
+    let (id, after) = rest.split_once(')')?;
+    Some((before, id.parse().ok()?, after))
+}
+
+/// What the stored errors of one cause have in common. `names` are the file name and the delivery key of this one.
+pub fn without_particulars(error: &str, names: &[&str]) -> String {
+    // A key such as `a` also occurs within ordinary words, so it counts only where no letter is next to it.
+    let has_name = |word: &str, name: &str| {
+        word.split_once(name).is_some_and(|(before, after)| {
+            !before.ends_with(char::is_alphabetic) && !after.starts_with(char::is_alphabetic)
+        })
+    };
+    // Counts, times and ids differ from file to file. The code of a database's error is the cause itself.
+    let is_figure =
+        |word: &str| word.starts_with(char::is_numeric) || word.chars().filter(char::is_ascii_digit).count() >= 4;
+    let is_own = |word: &str, before: &str| {
+        (is_figure(word) && before != "SQLSTATE") || names.iter().any(|name| has_name(word, name))
+    };
+    let with_word_before = error.split_whitespace().zip(std::iter::once("").chain(error.split_whitespace()));
+    let words: Vec<_> = with_word_before.filter(|(word, before)| !is_own(word, before)).map(|(word, _)| word).collect();
+    words.join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_differ_by_their_codes_and_names_but_not_by_counts_and_times() {
+        let is_same = |one, other| without_particulars(one, &[]) == without_particulars(other, &[]);
+        assert!(is_same(
+            "Row 17 is too late at 06:00:01Z for a-20261224.csv.",
+            "Row 3 is too late at 06:10:00Z for a-20261225.csv."
+        ));
+        assert!(!is_same("It failed with SQLSTATE 42P01.", "It failed with SQLSTATE 42704."));
+        assert!(!is_same("The column line1 is missing.", "The column line2 is missing."));
+    }
 }

@@ -5,14 +5,6 @@ use std::sync::OnceLock;
 use anyhow::Context;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
-use waybill_api::requests::answers::ListNotices;
-use waybill_api::requests::audit::{ExportAudit, ReadAudit};
-use waybill_api::requests::destinations::ListDestinations;
-use waybill_api::requests::installation::ListTenants;
-use waybill_api::requests::job_reads::DownloadHistory;
-use waybill_api::requests::kept_files::PreviewKeptFile;
-use waybill_api::requests::partners::{PreviewFile, TryQuery};
-use waybill_api::requests::row_lists::{ListRefusedRows, ListRows, ReadRowValues};
 use waybill_api::{Call, Caller, Gateway, Operation, Route};
 use waybill_operations::jobs::kept::Download;
 use waybill_operations::{OperationError, Refusal};
@@ -24,29 +16,12 @@ use waybill_store::Pool;
 use waybill_web::client::Client;
 
 use super::arguments::{By, Tenant, UsageError};
-use super::names::{self, Names};
 use super::profiles::{self, Profile};
-
-/// The operations whose responses are records or rows, which are printed as they are stored.
-const RECORDS: [&str; 10] = [
-    ListRows::ROUTE.name,
-    ReadRowValues::ROUTE.name,
-    ListRefusedRows::ROUTE.name,
-    ListNotices::ROUTE.name,
-    DownloadHistory::ROUTE.name,
-    ReadAudit::ROUTE.name,
-    ExportAudit::ROUTE.name,
-    TryQuery::ROUTE.name,
-    PreviewFile::ROUTE.name,
-    PreviewKeptFile::ROUTE.name,
-];
 
 pub(super) struct Backend {
     pub config: Config,
     /// True if `--embedded` was given.
     pub embedded: bool,
-    /// True if the responses are printed for people. Suggested commands then get names in place of ids.
-    for_people: bool,
     profile: Option<String>,
     pool: OnceLock<Pool>,
 }
@@ -54,7 +29,6 @@ pub(super) struct Backend {
 pub(super) struct Session {
     channel: Channel,
     tenant: Option<String>,
-    for_people: bool,
 }
 
 enum Channel {
@@ -63,8 +37,8 @@ enum Channel {
 }
 
 impl Backend {
-    pub fn new(config: Config, embedded: bool, profile: Option<String>, for_people: bool) -> Self {
-        Self { config, embedded, for_people, profile, pool: OnceLock::new() }
+    pub fn new(config: Config, embedded: bool, profile: Option<String>) -> Self {
+        Self { config, embedded, profile, pool: OnceLock::new() }
     }
 
     /// Opens a session and sends one request.
@@ -77,11 +51,7 @@ impl Backend {
     pub async fn open(&self, login: Role, tenant: &Tenant, by: Option<&By>) -> anyhow::Result<Session> {
         if let Some(profile) = self.remote()? {
             let channel = Channel::Api(Client::new(&profile.server, &profile.token)?);
-            return Ok(Session {
-                channel,
-                tenant: tenant.typed.clone().or(profile.tenant),
-                for_people: self.for_people,
-            });
+            return Ok(Session { channel, tenant: tenant.typed.clone().or(profile.tenant) });
         }
         let name = by.map_or(Some(login.login().to_owned()), |by| by.name.clone());
         let name = name.ok_or_else(|| {
@@ -105,11 +75,7 @@ impl Backend {
             request_id: uuid::Uuid::new_v4().to_string(),
         };
         let gateway = Gateway::direct(pool, self.config.partners_directory(), self.config.uploads()?);
-        Ok(Session {
-            channel: Channel::Database(Box::new(gateway), caller),
-            tenant: tenant.typed.clone(),
-            for_people: self.for_people,
-        })
+        Ok(Session { channel: Channel::Database(Box::new(gateway), caller), tenant: tenant.typed.clone() })
     }
 
     /// Connects to the database, for a command that cannot work over the API.
@@ -199,11 +165,8 @@ impl Session {
         idempotency_key: Option<String>,
         file: Option<waybill_uploads::Content>,
     ) -> anyhow::Result<O::Answer> {
-        let mut result =
+        let result =
             self.send(O::ROUTE, serde_json::to_value(request)?, self.tenant.clone(), idempotency_key, file).await;
-        if self.for_people && !RECORDS.contains(&O::ROUTE.name) {
-            self.put_in_names(&mut result).await;
-        }
         serde_json::from_value(result?).context(
             "the request succeeded, but the response cannot be read; use the same version of waybill as \
                  the host",
@@ -219,35 +182,6 @@ impl Session {
                 gateway.download(call).await?
             }
         })
-    }
-
-    /// If the names cannot be read, the commands keep their ids, with which they work just as well.
-    fn put_in_names<'a>(&'a self, result: &'a mut anyhow::Result<Value>) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            let texts = names::texts_with_ids(result);
-            if texts.is_empty() {
-                return;
-            }
-            match self.read_names(&texts).await {
-                Ok(names) => texts.into_iter().for_each(|text| *text = names.put_into(text)),
-                Err(error) => tracing::debug!(%error, "the names of tenants and destinations could not be read"),
-            }
-        })
-    }
-
-    async fn read_names(&self, texts: &[&mut String]) -> anyhow::Result<Names> {
-        let ask = |route, input, tenant| self.send(route, input, tenant, None, None);
-        let mut names = Names {
-            tenants: serde_json::from_value(ask(ListTenants::ROUTE, json!({}), None).await?)?,
-            destinations: Vec::new(),
-        };
-        for tenant in names.tenants_of_destinations(texts) {
-            let listed: Vec<_> = serde_json::from_value(
-                ask(ListDestinations::ROUTE, json!({ "retired": true }), Some(tenant.to_string())).await?,
-            )?;
-            names.destinations.extend(listed);
-        }
-        Ok(names)
     }
 
     fn send(

@@ -19,7 +19,6 @@ mod login;
 mod manual;
 mod migrate;
 mod monitoring;
-mod names;
 mod notices;
 mod output;
 mod owed_rows;
@@ -214,8 +213,7 @@ async fn run(common: &Common, output: Output, command: Command) -> anyhow::Resul
         Command::Plugin(_) | Command::Demo(_) | Command::Manual(_) | Command::Config(config::ConfigCommand::Check(_))
     );
     let config = if needs_config { Config::load(common.config.as_deref())? } else { Config::default() };
-    let (backend, profile) =
-        (Backend::new(config, common.embedded, common.profile.clone(), !common.json), common.profile.as_deref());
+    let (backend, profile) = (Backend::new(config, common.embedded, common.profile.clone()), common.profile.as_deref());
     let ended = match command {
         Command::Serve { roles } => {
             let (file, log) = (common.config.clone(), common.log.clone());

@@ -182,3 +182,13 @@ pub async fn is_before_loss(pool: &Pool, job: Uuid) -> Result<bool, StoreError> 
     );
     run!(pool, "is_before_loss", query.fetch_one)
 }
+
+/// True if a newer version of a row in the kept file of one of these jobs has been sent since.
+pub async fn has_outdated_rows(pool: &Pool, jobs: &[Uuid]) -> Result<bool, StoreError> {
+    let query = sqlx::query_scalar!(
+        r#"-- store::has_outdated_rows
+           SELECT EXISTS (SELECT FROM unnest($1::uuid[]) AS job WHERE has_outdated_rows(job)) AS "has!""#,
+        jobs
+    );
+    run!(pool, "has_outdated_rows", query.fetch_one)
+}

@@ -97,7 +97,13 @@ impl From<OperationError> for Problem {
         problem.actions = message
             .0
             .into_iter()
-            .filter_map(|segment| if let Segment::Action(action) = segment { Some(action) } else { None })
+            .filter_map(|segment| {
+                if let Segment::Action(action) | Segment::NamedAction(action, _) = segment {
+                    Some(action)
+                } else {
+                    None
+                }
+            })
             .collect();
         problem.about = details;
         problem.retry |= kind == RefusalKind::TryAgain;

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_operations::actions::command_line;
+use waybill_operations::actions::names::Names;
 use waybill_operations::destinations::{DestinationSummary, SwitchRequest};
 use waybill_operations::destinations::{destination_profile, retirement};
 use waybill_operations::{Action, OperationError, destinations};
@@ -102,8 +103,11 @@ impl Operation for RetireDestination {
                  this, resume it.";
             ("Retired", what, retirements::retire(pool, destination, &context.by(), &reason.0).await?)
         };
-        let sentence =
-            format!("{what}\n{}", retirement::in_words(&owed, TenantId(context.tenant), DestinationId(destination)));
+        let names = Names::read(pool, context.tenant, Some(destination)).await?;
+        let sentence = format!(
+            "{what}\n{}",
+            retirement::in_words(&owed, TenantId(context.tenant), DestinationId(destination), &names)
+        );
         Ok(Done::new(outcome, sentence, Retirement { destination, owed }))
     }
 }
@@ -176,8 +180,10 @@ impl Operation for ResumeDestination {
         }
         let (disabled, was_paused) = (is_disabled && !enables, before.was_paused || enables);
         let tried = if disabled {
-            let enable = command_line::command(&Action::EnableDestination { tenant: context.tenant, destination });
-            format!("The destination is disabled, so its jobs keep waiting. To enable it, run: {enable}")
+            let names = Names::read(&context.pool, context.tenant, Some(destination)).await?;
+            let enable =
+                command_line::command_with(&Action::EnableDestination { tenant: context.tenant, destination }, &names);
+            format!("The destination is disabled, so its jobs keep waiting. To enable it, run `{enable}`.")
         } else {
             jobs_tried(woken)
         };

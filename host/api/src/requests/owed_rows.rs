@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use waybill_operations::actions::names::Names;
 use waybill_operations::destinations;
 use waybill_operations::rows::{self, BalancedRows, MissedRows};
 use waybill_operations::text::row_words;
@@ -47,6 +48,7 @@ impl Operation for BalanceRows {
         let mut balanced = rows::balance(&context.pool, &destination, reach, time_for_query(context)).await?;
         balanced.has_keys_in_doubt =
             waybill_operations::owed::conditions::has_keys_in_doubt(&context.pool, destination.id).await?;
+        let names = Names::read(&context.pool, context.tenant, Some(destination.id)).await?;
         let outcome = if balanced.needs_person {
             "RowsOwed"
         } else if balanced.queries.iter().any(|one| !one.not_checked.is_empty()) {
@@ -54,7 +56,7 @@ impl Operation for BalanceRows {
         } else {
             "Balanced"
         };
-        Ok(Done::new(outcome, balanced.in_words().replace("DESTINATION", &destination.name), balanced))
+        Ok(Done::new(outcome, balanced.in_words(&names.destination_of(context.tenant, destination.id)), balanced))
     }
 }
 

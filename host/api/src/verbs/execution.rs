@@ -46,8 +46,12 @@ impl Execution {
     pub fn begin(plan: Plan, confirm: Option<&str>, dry_run: bool) -> Result<Self> {
         let rows: Vec<_> = plan.steps.iter().map(|step| step.rows.digest).chain([plan.retried.digest]).collect();
         let lines = wording::lines(&plan);
-        let plan_code = confirmed_code(&json!([plan.steps, rows, plan.earlier_copies]), confirm, &lines.join("\n"))
-            .map_err(|refusal| refusal.with("plan", json!(plan)))?;
+        let plan_code = confirmed_code(
+            &json!([plan.steps, rows, plan.earlier_copies, plan.name_of_copy]),
+            confirm,
+            &lines.join("\n"),
+        )
+        .map_err(|refusal| refusal.with("plan", json!(plan)))?;
         let about = Performed { plan, plan_code, created_jobs: Vec::new(), more: Fields::new() };
         Ok(Self { about, lines, has_heading: false, outcome: "DryRun".to_owned(), dry_run, steps_taken: 0 })
     }
@@ -97,7 +101,7 @@ impl Execution {
         let command = if record.depends_on_period() {
             "waybill job create`, for this job's period".to_owned()
         } else {
-            command_line::command(&Action::RunNow { tenant, destination }) + "`"
+            command_line::command_with(&Action::RunNow { tenant, destination }, &record.names()) + "`"
         };
         self.lines.push(format!("No scheduled run will pick up these rows. Send the next file with `{command}."));
     }

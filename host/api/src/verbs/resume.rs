@@ -9,8 +9,8 @@ use waybill_operations::verbs::wording;
 use waybill_operations::{Input, Message, OperationError, destinations, server_check};
 use waybill_rules::access::AccessRole;
 use waybill_rules::ids::DestinationId;
-use waybill_rules::job::read_back;
 use waybill_rules::rows::RowsWait;
+use waybill_rules::stored_text;
 use waybill_rules::verbs::{self, Effect, Statement, Step, Waits};
 use waybill_store::shared_waits::{self, Waiting};
 use waybill_store::{self as store, Timestamp};
@@ -215,7 +215,7 @@ async fn waits(context: &Context, id: Uuid, around: &[Waiting], with_ledgers: bo
     let [sent, written_off] =
         if with_ledgers { store::verbs::ledgers(&context.pool, id).await? } else { Default::default() };
     // Scratch files cannot show why a delivered file has vanished.
-    let can_be_checked = attention.is_some_and(|attention| !attention.why.starts_with(read_back::VANISHED));
+    let can_be_checked = attention.is_some_and(|attention| !attention.why.starts_with(stored_text::VANISHED));
     Ok(Waits { named: named.pop().unwrap_or_default(), can_be_checked, others, sent, written_off })
 }
 

@@ -80,7 +80,10 @@ impl Operation for Settle {
             audited(context, &ReconcileJob { job, outcome, attempt, reason, evidence, dry_run }, writing).await
         };
         if plan_with(anyway).is_err() {
-            execution.lines.push(wording::obstacle(verbs::Obstacle::OppositeRecorded).to_owned());
+            execution.lines.push(format!(
+                "{} To overturn it, add `--anyway`.",
+                wording::obstacle(verbs::Obstacle::OppositeRecorded)
+            ));
         }
         let owed = &execution.about.plan.sent;
         let how = if record.keeps_rows_after_failure() && record.after_loss().is_some() {

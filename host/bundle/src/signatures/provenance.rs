@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use ssh_key::HashAlg;
 use ssh_key::public::KeyData;
 use time::OffsetDateTime;
-use waybill_rules::stored_text::UNTRUSTED_BUNDLE;
 
 use super::{AllowedSigners, MOST_SIGNERS, Signed};
 
@@ -67,7 +66,8 @@ impl Trust {
         let lost: Vec<_> = signers.iter().map(String::as_str).filter(|name| !left.contains(name)).collect();
         (left.len() < self.required.min(signers.len())).then(|| {
             format!(
-                "The file was {UNTRUSTED_BUNDLE}, because the signature of {} no longer counts. Approve it only if \
+                "The file was built under a bundle that is no longer trusted, because the signature of {} no longer \
+                 counts. Approve it only if \
                  that bundle was right, and otherwise give the job up.",
                 lost.join(" and of ")
             )

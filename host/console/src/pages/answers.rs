@@ -11,6 +11,7 @@ use waybill_operations::answers::{
     AnswerDetails, first_lines, notice_in_words, part_in_words, result_of_part, state_in_words,
 };
 use waybill_operations::destinations::destination_profile::DestinationProfile;
+use waybill_operations::explain::Mention;
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::text::words::counted;
 use waybill_rules::ids::DestinationId;
@@ -81,7 +82,10 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
             Cell::name(part.quoted.as_deref().unwrap_or_default()),
             Cell::text(&result_of_part(part)),
             job.map_or_else(|| Cell::new("", tie.button(visit)), |(job, key)| Cell::link(key, &visit.job_link(job))),
-            Cell::new("", prose(visit, &part_in_words(part))),
+            Cell::new(
+                "",
+                prose(&visit.mentioning(part.fitting_jobs.iter().copied().map(Mention::job)), &part_in_words(part)),
+            ),
         ]
     };
     let dismiss = Form::new::<DismissAnswer>("Dismiss", json!({ "answer": answer.answer }))

@@ -7,6 +7,7 @@ use waybill_api::requests::installation::{AcknowledgeFindings, ListHosts};
 use waybill_api::requests::owed::ListAdvice;
 use waybill_api::verbs::Resume;
 use waybill_operations::explain::JobAdvice;
+use waybill_operations::explain::Mention;
 use waybill_operations::owed::attention::Attention;
 use waybill_operations::owed::inbox::{self, About, Item};
 use waybill_rules::attention::AttentionKind;
@@ -61,8 +62,7 @@ fn row_with_action(visit: &Visit<'_>, item: &Item<'_>, all: &[JobAdvice]) -> Htm
         return row(visit, item, None, form.map(|form| form.about(&item.title).button(own)));
     };
     let advice = all.iter().find(|advice| advice.job.job == job);
-    let amount = advice.and_then(|advice| advice.open_amount.as_deref());
-    row(visit, item, amount, advice.and_then(|advice| in_a_row(own, advice, &item.title)))
+    row(visit, item, advice, advice.and_then(|advice| in_a_row(own, advice, &item.title)))
 }
 
 fn form_without_job(about: About<'_>) -> Option<Form> {
@@ -86,7 +86,7 @@ fn form_without_job(about: About<'_>) -> Option<Form> {
 }
 
 /// Without a `button`, the row gets one that leads to its page.
-fn row(visit: &Visit<'_>, item: &Item<'_>, amount: Option<&str>, button: Option<Html>) -> Html {
+fn row(visit: &Visit<'_>, item: &Item<'_>, advice: Option<&JobAdvice>, button: Option<Html>) -> Html {
     let page = page_of(visit, item.about);
     let other_tenant =
         item.about.place().map(|(tenant, _)| tenant).filter(|tenant| visit.named_tenant() != Some(*tenant));
@@ -96,6 +96,9 @@ fn row(visit: &Visit<'_>, item: &Item<'_>, amount: Option<&str>, button: Option<
         About::Concern(concern) => concern.created_at,
         About::Hosts | About::Check(_) => None,
     };
+    let mentions = Mention::of_standing(advice.and_then(|advice| advice.job.standing.as_ref()));
+    let mentions = mentions.chain(Mention::in_warning(&item.why));
+    let amount = advice.and_then(|advice| advice.open_amount.as_deref());
     html! {
         li id=[item.about.job().map(|job| format!("needs-{job}"))] .can-wait[item.about.can_wait()] {
             (state_badge(item.badge))
@@ -103,7 +106,7 @@ fn row(visit: &Visit<'_>, item: &Item<'_>, amount: Option<&str>, button: Option<
                 a.plain href=(page) { (item.title) }
                 @if let Some(tenant) = other_tenant { span.faint { " (tenant " (visit.tenant_name(tenant)) ")" } }
                 @if let Some(amount) = amount { " " span.amount { (amount) } span.faint { " open" } }
-                small { (prose(visit, &item.why)) }
+                small { (prose(&visit.mentioning(mentions), &item.why)) }
             }
             span.since { @if let Some(since) = since { (recent(visit, since)) } }
             div.next { (button.unwrap_or_else(|| html! { a.button href=(page) { "Open" } })) }
@@ -136,8 +139,14 @@ fn tab_of(kind: &AttentionKind) -> &'static str {
         | AttentionKind::StandingOrderHeld
         | AttentionKind::NeedsAttention
         | AttentionKind::QueryFails => "setup",
-        AttentionKind::SourceBehind | AttentionKind::BalanceFailed => "rows",
-        _ if kind.code().starts_with("rows_") => "rows",
+        AttentionKind::SourceBehind
+        | AttentionKind::BalanceFailed
+        | AttentionKind::RowsBacklog
+        | AttentionKind::RowsHeld
+        | AttentionKind::RowsLimited
+        | AttentionKind::RowsMissed
+        | AttentionKind::RowsQuestion
+        | AttentionKind::RowsWithoutJob => "rows",
         _ => "overview",
     }
 }

@@ -7,6 +7,7 @@ use uuid::Uuid;
 use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::fields::{self, Limit};
 use waybill_api::requests::owed::{ShowAttention, ShowDay};
+use waybill_operations::explain::Mention;
 use waybill_operations::owed::day::Day;
 use waybill_operations::owed::states::{Badge, FileState, reason, tone_of_day};
 use waybill_operations::text::words::counted;
@@ -145,7 +146,7 @@ fn table(visit: &Visit<'_>, day: &Day, in_inbox: &[Uuid]) -> Table {
         let is_told = file.job.is_some_and(|job| in_inbox.contains(&job));
         let state = html! {
             (state_badge(Badge::of_file(file)))
-            @if let Some(why) = reason(file.state, file.why.as_deref()).filter(|_| !is_told) { small { (prose(visit, &why)) } }
+            @if let Some(why) = reason(file.state, file.why.as_deref()).filter(|_| !is_told) { small { (prose(&visit.mentioning(Mention::of_standing(file.standing.as_ref()).chain(Mention::in_warning(&why))), &why)) } }
             @if let Some(standing) = file.standing.as_ref().filter(|_| file.state == FileState::Delivered) { small { (standing.summary) } }
         };
         let what = match file.job.zip(file.delivery_key.as_ref()) {

@@ -5,6 +5,7 @@ use serde_json::json;
 use waybill_api::requests::installation::AcknowledgeFindings;
 use waybill_api::requests::notifications::TestChannel;
 use waybill_operations::doctor::Diagnosis;
+use waybill_operations::explain::Mention;
 use waybill_rules::attention::AttentionKind;
 
 use crate::visit::Visit;
@@ -26,7 +27,10 @@ pub(super) fn findings(visit: &Visit<'_>, checks: &[Diagnosis]) -> Html {
             @for check in checks.iter().filter(|check| !check.findings.is_empty()) { li {
                 span.badge.(if check.serious { "bad" } else { "idle" }) { (name(check)) }
                 div {
-                    @for item in check.items.iter().take(MOST_FINDINGS) { p { (prose(&item.tenant.map_or_else(|| anywhere.clone(), |tenant| visit.within(tenant)), &item.text)) } }
+                    @for item in check.items.iter().take(MOST_FINDINGS) {
+                        @let own = item.tenant.map_or_else(|| anywhere.clone(), |tenant| visit.within(tenant));
+                        p { (prose(&own.mentioning(item.job.map(Mention::job).into_iter().chain(item.answer.map(Mention::answer))), &item.text)) }
+                    }
                     @if check.findings.len() > MOST_FINDINGS { p { "There are more." } }
                     @if check.check.can_be_snoozed() { small { (prose(visit, &check.advice)) } }
                 }

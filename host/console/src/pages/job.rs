@@ -9,7 +9,7 @@ use waybill_operations::explain::{DeliveryReceipt, Line, Story, note_on_total};
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::owed::states::{Badge, Tone};
 use waybill_operations::text::figures::Figure;
-use waybill_operations::text::words::{counted, without_commands};
+use waybill_operations::text::words::counted;
 use waybill_operations::text::{decisions, row_words, titles};
 use waybill_rules::zone::Zone;
 use waybill_store::decisions::Decision;
@@ -29,7 +29,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
         visit.ask(DownloadHistory { job: typed.to_owned() }),
         visit.ask(ExplainJob { job: typed.to_owned() })
     )?;
-    let job = &history.job;
+    let (visit, job) = (&visit.mentioning(story.mentions.clone()), &history.job);
     let (destination, family) = futures::try_join!(
         visit.ask(ShowDestination { destination: job.destination.to_string() }),
         visit.ask(ListJobs { delivery_key: Some(job.delivery_key.clone()), ..ListJobs::default() }),
@@ -73,7 +73,7 @@ pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
                             (to_the_partner(visit, &story.to_the_partner))
                         }))
                         (folded("evidence", "Evidence", &html! {
-                            p { (prose(visit, &without_commands(&story.status))) }
+                            p { (prose(visit, &story.status)) }
                             (evidence::section(visit, &history, zone.as_ref()))
                         }))
                         (folded("timeline", "Timeline", &timeline(visit, &story.history, zone.as_ref())))
@@ -144,6 +144,7 @@ fn verdict(visit: &Visit<'_>, story: &Story, actions: &Actions<'_>, tone: Tone) 
         section #verdict.card.verdict.(class(tone)) aria-label="What happened" {
             p.headline { (refusal.as_ref().or(delivered.as_ref()).unwrap_or(&story.headline)) }
             div.notes {
+                @if let Some(warning) = story.warning.as_ref().filter(|_| actions.job.comparison.is_none()) { p.note.warn { (prose(visit, warning)) } }
                 @for note in story.notes.iter().filter(|note| !is_repeated(note)) {
                     p.note[is_warning(receipt, note)].warn[is_warning(receipt, note)] { (prose(visit, note)) }
                 }

@@ -9,6 +9,7 @@ use waybill_api::requests::job_reads::ListJobs;
 use waybill_api::verbs::GiveUp;
 use waybill_operations::OperationError;
 use waybill_operations::destinations::DestinationSummary;
+use waybill_operations::explain::Mention;
 use waybill_operations::explain::PartnerAnswer;
 use waybill_operations::jobs::{JobSummary, search};
 use waybill_operations::owed::states::{Badge, detail_of_job};
@@ -187,7 +188,7 @@ pub(super) fn table(visit: &Visit<'_>, jobs: &[JobSummary]) -> Table {
             Cell::new("", delivery(visit, job.job, &job.destination_name, &name_of(visit, job), &below)),
             Cell::new(
                 "",
-                html! { (state_badge(Badge::of_job(job))) @for remark in remarks { small { (prose(visit, &remark)) } } },
+                html! { (state_badge(Badge::of_job(job))) @for remark in remarks { small { (prose(&visit.mentioning(Mention::of_standing(job.standing.as_ref()).chain(Mention::in_warning(&remark))), &remark)) } } },
             ),
             Cell::number(job.rows),
             Cell::recent(visit, job.created_at),

@@ -20,7 +20,7 @@ use crate::layout::Page;
 use crate::visit::{Result, Visit};
 use crate::widgets::days::strip;
 use crate::widgets::form::Form;
-use crate::widgets::text::{number, prose, recent};
+use crate::widgets::text::{next_due, number, prose, recent};
 use crate::widgets::{badge, card};
 
 pub(super) async fn page(visit: &Visit<'_>, typed: &str) -> Result<Page> {
@@ -136,7 +136,7 @@ fn on_time(visit: &Visit<'_>, last: &LastDays) -> Html {
                     span.faint { "Last delivery: " }
                     @if let Some((job, at)) = last.last_job.zip(last.last_delivered_at) { a href=(visit.job_link(job)) { (recent(visit, at)) } } @else { "none yet" }
                 }
-                span { span.faint { "Next due: " } @if let Some(at) = last.next_due_at { (recent(visit, at)) } @else { "none is planned" } }
+                span { span.faint { "Next due: " } @if let Some(at) = last.next_due_at { (next_due(visit, at)) } @else { "none is planned" } }
             }
         },
     )

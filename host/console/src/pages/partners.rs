@@ -22,7 +22,7 @@ use crate::layout::Page;
 use crate::visit::{Result, Visit};
 use crate::widgets::days::{days_gone_wrong, state_badge, strip};
 use crate::widgets::table::{Cell, Table, pager};
-use crate::widgets::text::{prose, refusal};
+use crate::widgets::text::{next_due, prose, refusal};
 use crate::widgets::{badge, copyable};
 
 /// The most partners on one page.
@@ -59,7 +59,7 @@ pub(super) async fn list(visit: &Visit<'_>) -> Result<Page> {
             Cell::new("", state(visit, one, &items)),
             Cell::new("", html! { @if let Some(last) = last { (strip(visit, last)) } }),
             Cell::recent(visit, last.and_then(|last| last.last_delivered_at)),
-            Cell::recent(visit, last.and_then(|last| last.next_due_at)),
+            Cell::new("", last.and_then(|last| last.next_due_at).map_or_default(|at| next_due(visit, at))),
             Cell::link("Statement", &visit.link(&format!("/partners/{id}/statement"), &[])),
         ]
     };

@@ -177,11 +177,10 @@ fn status(visit: &Visit<'_>, row: &ListedRow) -> Cell {
         Some(RefusalDecision::Disputed) if !is_doubted => ("idle", format!("{outcome}, but disputed")),
         _ => (tone(row.outcome), outcome.to_owned()),
     };
-    // The status has remarks such as that the partner has also accepted the row.
-    let remark = row.why_owed.map(why_owed).or(row.status.split_once(", but ").map(|(_, remark)| remark));
+    let remarks = row.why_owed.map(why_owed).into_iter().chain(row.doubts.iter().map(String::as_str));
     let markup = html! {
         (badge(tone, &words))
-        @if let Some(remark) = remark { small { (sentence(remark)) } }
+        @for remark in remarks { small { (sentence(remark)) } }
         @if let Some(decision) = &row.write_off { small { (decision.by) ", " (time(visit, decision.at)) ": “" (bounded(&decision.reason, 200)) "”" } }
     };
     Cell::new("", markup)

@@ -55,9 +55,9 @@ pub(super) fn record(visit: &Visit<'_>, profile: &DestinationProfile) -> Html {
     )
     .reason()
     .with(anyway());
-    let confirm = match profile.rows_question().filter(|_| profile.rows_wait.is_some_and(RowsWait::is_question)) {
+    let confirm = match profile.cause_of_rows_wait().filter(|_| profile.rows_wait.is_some_and(RowsWait::is_question)) {
         Some(question) => Form::new::<Resume>("Answer the question", known())
-            .means(&waybill_operations::text::words::without_commands(&question))
+            .means(&question)
             .with(choice("answer", "Answer", &[("yes", "Yes: keep the ledger"), ("no", "No: start a new ledger")]))
             .reason(),
         None => confirm,

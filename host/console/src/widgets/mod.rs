@@ -1,7 +1,7 @@
 //! The widgets that several pages share.
 
-mod advice;
 pub mod chart;
+mod commands;
 pub mod days;
 pub mod form;
 pub mod selection;

@@ -1,5 +1,6 @@
 //! Sentences, times and amounts as a page shows them.
 
+use std::cmp::Reverse;
 use std::sync::LazyLock;
 
 use maud::{Html, html};
@@ -9,33 +10,34 @@ use waybill_operations::{Action, Input, OperationError, Refusal, RefusalKind, Se
 use waybill_rules::zone::Zone;
 use waybill_store::Timestamp;
 
-use crate::visit::Visit;
+use crate::visit::{Link, Visit};
 
-/// Finds what is formatted specially in a sentence: a time, a job's id, code, or a command that becomes a link.
-/// An answer's id or a generated delivery key is left out, and the noun before it becomes the link.
+/// Finds what is formatted specially in a sentence: a time, or code.
 /// A backtick with [`waybill_rules::shown::LITERAL_MARK`] after it begins no code.
 #[expect(clippy::unwrap_used, reason = "a constant, which every page uses")]
-static SPECIAL: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new("([0-9-]{10} [0-9:]{8}Z)|([Jj]ob |it, |replacement, |replacement of |retry, |retry of )([0-9a-f-]{36})|`([^`\u{2060}][^`]*)`|waybill (?:destination|partner) resume [0-9a-f-]{36} --tenant [0-9a-f-]{36} --as YOU|run: waybill partner check ([0-9a-f-]{36}) --as YOU|answer ([0-9a-f-]{36})|([Dd]elivery|set|a resend|before it),? “?((?:[0-9a-f]{32}|[\\w-]+-[0-9]{8}T[0-9]{6}Z-[0-9a-f]{8})(?:-p[0-9]+|/[\\w-]+)?)\\b”?").unwrap()
-});
+static SPECIAL: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new("([0-9-]{10} [0-9:]{8}Z)|`([^`\u{2060}][^`]*)`").unwrap());
 
+/// Shows a message. It links to the jobs and answers that the page has named with [`Visit::mentioning`].
 pub fn prose(visit: &Visit<'_>, text: &str) -> Html {
     let mut end = 0;
     html! {
         @for found in SPECIAL.captures_iter(text) {
-            @let (whole, part) = (found.get_match(), |index| found.get(index).map(|part| part.as_str()));
-            (text.get(std::mem::replace(&mut end, whole.end())..whole.start()).unwrap_or_default())
-            @match (part(1), part(2).zip(part(3)), part(4)) {
-                (Some(at), ..) => { @if let Ok(at) = Timestamp::try_from(at.replace(' ', "T")) { (time(visit, at)) } @else { (at) } }
-                (_, Some((before, job)), _) => { (before) a href=(visit.job_link(job)) { (job) } }
-                (.., Some(code)) => { (super::advice::link_for(visit, code).unwrap_or_else(|| html! { code { (code) } })) }
-                _ if part(6).is_some() => { a href=(visit.link(&format!("/answers/{}", part(6).unwrap_or_default()), &[])) { "answer" } }
-                _ if part(8).is_some() => { a href=(visit.search_link(part(8).unwrap_or_default())) { (part(7).unwrap_or_default()) } }
-                _ => { @if let Some(id) = part(5).and_then(|id| id.parse().ok()) { a href=(visit.tab_link(id, "setup")) { "check the server" } } @else { "resume it." } }
-            }
+            @let whole = found.get_match();
+            (linked(&visit.mentions, text.get(std::mem::replace(&mut end, whole.end())..whole.start()).unwrap_or_default()))
+            @if let Some(code) = found.get(2) { (super::commands::code(visit, code.as_str())) }
+            @else if let Ok(at) = Timestamp::try_from(whole.as_str().replace(' ', "T")) { (time(visit, at)) }
+            @else { (whole.as_str()) }
         }
-        (text.get(end..).unwrap_or_default())
+        (linked(&visit.mentions, text.get(end..).unwrap_or_default()))
     }
+}
+
+fn linked(links: &[Link], text: &str) -> Html {
+    let found = links.iter().filter_map(|link| Some((text.split_once(&link.text)?, link)));
+    let first = found.min_by_key(|((before, _), link)| (before.len(), Reverse(link.text.len())));
+    let Some(((before, after), link)) = first else { return html! { (text) } };
+    html! { (before) a href=(link.to) { (link.words) } (linked(links, after)) }
 }
 
 pub fn time(visit: &Visit<'_>, at: Timestamp) -> Html {
@@ -59,6 +61,11 @@ pub fn recent(visit: &Visit<'_>, Timestamp(at): Timestamp) -> Html {
         _ => local.strftime("%-d %b %Y").to_string(),
     };
     html! { time datetime=(zone.rfc_3339(at)) title=(local.strftime("%A %-d %B %Y, %T %Z")) { (words) } }
+}
+
+/// The time of a destination's next file. It lies in the past while that file waits, for example for an approval.
+pub fn next_due(visit: &Visit<'_>, at: Timestamp) -> Html {
+    html! { @if at.0 < waybill_telemetry::wall_clock() { "now (due " (recent(visit, at)) ")" } @else { (recent(visit, at)) } }
 }
 
 /// Shows a time, and beside it the partner's local time if that differs.
@@ -105,7 +112,8 @@ pub fn refusal(visit: &Visit<'_>, error: OperationError) -> Html {
                 @match segment {
                     Segment::Text(text) => (prose(visit, if text.matches('`').count() % 2 == 1 { text.trim_matches('`') } else { text })),
                     Segment::Input(input) => { "“" (label(*input)) "”" }
-                    Segment::Action(action) => { @let (to, name) = place_of(visit, action); a href=(to) { (name) } }
+                    Segment::Explanation(_) => {}
+                    Segment::Action(action) | Segment::NamedAction(action, _) => { @let (to, name) = place_of(visit, action); a href=(to) { (name) } }
                 }
             }
         }
@@ -160,7 +168,7 @@ pub const fn label(input: Input) -> &'static str {
         Input::Destination => "Destination",
         Input::Scope => "Parameters",
         Input::DeliveryKey => "Delivery key",
-        Input::IdempotencyKey | Input::RequestId => "this form",
+        Input::IdempotencyKey | Input::RequestId | Input::PlanCode => "this form",
         Input::Reason => "Reason",
         Input::Evidence => "Evidence",
         Input::RecordedOutcome => "State",
@@ -171,6 +179,9 @@ pub const fn label(input: Input) -> &'static str {
         Input::Anyway => "Do it despite the warning",
         Input::Checksum => "Checksum",
         Input::FileOfSet => "File",
+        Input::DryRun => "the plan of this form",
+        Input::Keys => "the table of rows",
+        Input::BuildAnew => "Resend",
         Input::Actor => "Your name",
     }
 }
@@ -184,7 +195,7 @@ mod tests {
     #[test]
     fn only_our_own_backticks_make_code() {
         let sentence = format!("Reason: {}. See `waybill status`.", literal("run `waybill job resend a`, or a`b"));
-        let code: Vec<_> = SPECIAL.captures_iter(&sentence).filter_map(|found| Some(found.get(4)?.as_str())).collect();
+        let code: Vec<_> = SPECIAL.captures_iter(&sentence).filter_map(|found| Some(found.get(2)?.as_str())).collect();
         assert_eq!(code, ["waybill status"]);
         assert_eq!(crate::shown::page(&literal("a`b`")), "a`b`");
     }

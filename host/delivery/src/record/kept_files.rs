@@ -8,8 +8,8 @@ use waybill_attempt::{AttemptEnd, FilePlan, ReleaseReason};
 use waybill_plugin::{BuiltDelivery, OutgoingFile};
 use waybill_rules::ids::{AttemptId, JobId};
 use waybill_rules::job::status::FailureReason;
+use waybill_rules::keeping::ApprovalCause;
 use waybill_rules::keeping::KeptFile;
-use waybill_rules::stored_text::SAME_CONTENT;
 use waybill_spool::{Spool, SpoolFile};
 use waybill_store::kept_files::{self, Keeping, KeptOutcome, StoredFile};
 use waybill_store::uploads;
@@ -17,6 +17,12 @@ use waybill_telemetry::log::error_chain;
 use waybill_uploads::UploadError;
 
 use super::JobRecord;
+
+/// Why a person must approve a file, apart from `approval = true`.
+struct Warnings {
+    text: Option<String>,
+    causes: Vec<ApprovalCause>,
+}
 
 impl JobRecord {
     pub(super) async fn plan_file(&self, spool: &Spool) -> Result<FilePlan, AttemptEnd> {
@@ -67,13 +73,13 @@ impl JobRecord {
         if built.files.iter().all(|file| file.piece.is_some()) {
             return Err(self.keep_pieces(built).await);
         }
-        let waits_because = self.why_it_waits(built).await.map_err(|error| self.wait_for_store("compared", &error))?;
+        let warnings = self.why_it_waits(built).await.map_err(|error| self.wait_for_store("compared", &error))?;
         let is_member = built.files.iter().any(|one| one.member.is_some());
-        if !(self.keeping.stores_every_file() || is_member || waits_because.is_some()) {
+        if !(self.keeping.stores_every_file() || is_member || warnings.text.is_some()) {
             return Ok(());
         }
         let mut begun = Vec::new();
-        let outcome = self.store_all(built, waits_because, &mut begun).await;
+        let outcome = self.store_all(built, warnings, &mut begun).await;
         self.hand_over(&begun).await;
         match outcome.map_err(|error| self.wait_for_store("stored", &error))? {
             KeptOutcome::Leaves => Ok(()),
@@ -89,14 +95,16 @@ impl JobRecord {
         }
     }
 
-    async fn why_it_waits(&self, built: &BuiltDelivery) -> Result<Option<String>, UploadError> {
-        let mut reasons = Vec::from_iter(self.too_small.get().cloned());
+    async fn why_it_waits(&self, built: &BuiltDelivery) -> Result<Warnings, UploadError> {
+        let (mut reasons, mut causes) = (Vec::from_iter(self.too_small.get().cloned()), Vec::new());
         if let Some(digest) = built.given
             && let Some(earlier) = kept_files::note_content(&self.pool, JobId(self.job), AttemptId(self.attempt), digest).await?
             // Someone may have sent the data of a refused file as a new delivery.
             && (self.keeping.same_content_waits || self.conditions.refusal().is_some())
         {
-            reasons.push(format!("The file has {SAME_CONTENT} {} (job {}).", earlier.delivery_key, earlier.job));
+            let earlier = waybill_rules::stored_text::with_job(&earlier.delivery_key, earlier.job);
+            reasons.push(format!("The file has the same content as the delivery {earlier}."));
+            causes.push(ApprovalCause::SameContent);
         }
         // A file that is built again after a refusal always needs an approval.
         if self.keeping.approval || self.conditions.refusal().is_some() || !reasons.is_empty() {
@@ -105,18 +113,18 @@ impl JobRecord {
             reasons.splice(0..0, refused.iter().filter_map(|one| one.warning(has_several_queries)));
             reasons.extend(self.old_dates.clone());
         }
-        Ok((!reasons.is_empty()).then(|| reasons.join(" ")))
+        Ok(Warnings { text: (!reasons.is_empty()).then(|| reasons.join(" ")), causes })
     }
 
     async fn store_all(
         &self,
         built: &BuiltDelivery,
-        waits_because: Option<String>,
+        Warnings { text: waits_because, causes }: Warnings,
         begun: &mut Vec<Uuid>,
     ) -> Result<KeptOutcome, UploadError> {
         let mut files = Vec::new();
         for file in &built.files {
-            files.push(self.store_file(file, begun).await?);
+            files.push(StoredFile { approval_causes: causes.clone(), ..self.store_file(file, begun).await? });
         }
         // The rows are clear text, so they are kept only for an approver, and only if the file's clear text may be kept
         // too.
@@ -149,6 +157,7 @@ impl JobRecord {
             part: *part,
             row_count: *rows,
             is_encrypted: *is_encrypted,
+            approval_causes: Vec::new(),
         })
     }
 

@@ -193,6 +193,12 @@ pub enum Input {
     Anyway,
     /// The name of one file of a set.
     FileOfSet,
+    DryRun,
+    /// The code that a dry run has returned.
+    PlanCode,
+    /// The keys of single rows.
+    Keys,
+    BuildAnew,
     /// The person's name, for the record.
     Actor,
 }
@@ -206,6 +212,22 @@ impl Action {
                 | Self::ReleaseRefusedRows { .. }
                 | Self::Replace { is_unknown: false, .. }
         )
+    }
+
+    /// The tenant and the destination that its command names. A job's id needs neither.
+    pub(super) const fn place(&self) -> Option<(Uuid, Option<Uuid>)> {
+        match *self {
+            Self::AnswerQuestion { tenant, destination }
+            | Self::ConfirmLedger { tenant, destination }
+            | Self::RunNow { tenant, destination }
+            | Self::ListOwedRows { tenant, destination }
+            | Self::CheckServer { tenant, destination }
+            | Self::EnableDestination { tenant, destination }
+            | Self::ResumeDestination { tenant, destination } => Some((tenant, Some(destination))),
+            Self::Create { tenant, destination, .. } => Some((tenant, destination)),
+            Self::ListJobs { tenant } | Self::ListDestinations { tenant } => Some((tenant, None)),
+            _ => None,
+        }
     }
 
     /// The inputs that the person must still supply.

@@ -2,32 +2,21 @@
 
 use serde_json::Value;
 use uuid::Uuid;
-use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::verbs::RowsDecision;
 
 use crate::actions::action::{Action, Input, JobRef, Outcome};
 use crate::actions::message::{Message, Segment};
+use crate::actions::names::Names;
 
 /// A message with commands for its actions, and options for its inputs.
 pub fn message(message: &Message) -> String {
     let shown = message.0.iter().map(|segment| match segment {
-        Segment::Text(text) => text.clone(),
+        Segment::Text(text) | Segment::Explanation(text) => text.clone(),
         Segment::Action(action) => command(action),
+        Segment::NamedAction(_, command) => command.clone(),
         Segment::Input(input) => option(*input).0.to_owned(),
     });
     shown.collect()
-}
-
-/// The names that a command uses in place of ids.
-#[derive(Default)]
-pub struct Names<'a> {
-    /// A job and its delivery key.
-    pub job: Option<(Uuid, &'a str)>,
-    pub destination: Option<(Uuid, &'a str)>,
-    /// The option that names the tenant, after a blank. It is empty if there is only one tenant.
-    pub tenant_option: Option<String>,
-    /// The parameters of a new job, each as `name=value`.
-    pub scope: Option<Vec<String>>,
 }
 
 /// The complete command of an action, with ids.
@@ -35,7 +24,7 @@ pub fn command(action: &Action) -> String {
     command_with(action, &Names::default())
 }
 
-pub fn command_with(action: &Action, names: &Names<'_>) -> String {
+pub fn command_with(action: &Action, names: &Names) -> String {
     let mut words = vec!["waybill".to_owned(), known_part(action, names)];
     for input in action.asks_for() {
         let (name, placeholder) = option(input);
@@ -63,21 +52,16 @@ fn one_of(choices: &[RowsDecision]) -> String {
     }
 }
 
-/// The command that resumes a destination.
-pub fn resume(DestinationId(destination): DestinationId, TenantId(tenant): TenantId) -> String {
-    command(&Action::ResumeDestination { tenant, destination })
-}
-
-fn known_part(action: &Action, names: &Names<'_>) -> String {
-    let of = |tenant: &Uuid| names.tenant_option.clone().unwrap_or_else(|| format!(" --tenant {tenant}"));
-    let partner =
-        |id: &Uuid| names.destination.filter(|(own, _)| own == id).map_or(id.to_string(), |(_, name)| name.to_owned());
+fn known_part(action: &Action, names: &Names) -> String {
+    let of = |tenant: &Uuid| names.tenant_option(*tenant);
     // A whole id needs no tenant, and means the same job even after its key has got a replacement.
-    let on = |verb: &str, job: &JobRef| match names.job.filter(|(own, _)| *own == job.id) {
+    let on = |verb: &str, job: &JobRef| match names.job.as_ref().filter(|(own, _)| *own == job.id) {
         Some((_, key)) => format!("job {verb} {key}{}", of(&job.tenant)),
         None => format!("job {verb} {}", job.id),
     };
-    let at = |verb: &str, destination, tenant| format!("{verb} {}{}", partner(destination), of(tenant));
+    let at = |verb: &str, destination: &Uuid, tenant: &Uuid| {
+        format!("{verb} {}", names.destination_of(*tenant, *destination))
+    };
     let named = |attempt: &Option<Uuid>| attempt.map_or_else(String::new, |id| format!(" --attempt {id}"));
     let outcome = |outcome: &Outcome| match outcome {
         Outcome::Completed => "--outcome delivered",
@@ -121,11 +105,13 @@ fn known_part(action: &Action, names: &Names<'_>) -> String {
         }
         Action::Create { tenant, destination: None, .. } => format!("job create{}", of(tenant)),
         Action::Create { tenant, destination: Some(id), .. } => {
-            format!("job create{} --destination {}", of(tenant), partner(id))
+            format!("job create{} --destination {}", of(tenant), names.destination(*id))
         }
         Action::ListJobs { tenant } => format!("job list{}", of(tenant)),
         Action::ListDestinations { tenant } => format!("partner list{}", of(tenant)),
-        Action::CheckServer { destination, .. } => format!("partner check {}", partner(destination)),
+        Action::CheckServer { destination, .. } => {
+            format!("partner check {}", names.destination_among_all(*destination))
+        }
         Action::EnableDestination { tenant, destination } | Action::ResumeDestination { tenant, destination } => {
             at("partner resume", destination, tenant)
         }
@@ -152,6 +138,10 @@ const fn option(input: Input) -> (&'static str, &'static str) {
         Input::FileOfSet => ("--file", "NAME"),
         Input::Rows => ("--rows", "DECISION"),
         Input::Anyway => ("--anyway", ""),
+        Input::DryRun => ("--dry-run", ""),
+        Input::PlanCode => ("--confirm", "CODE"),
+        Input::Keys => ("--only or --keys", ""),
+        Input::BuildAnew => ("--build-anew", ""),
         Input::Actor => ("--as", "YOU"),
     }
 }

@@ -10,8 +10,8 @@ use crate::actions::message::{Message, Segment};
 /// A message with requests for its actions, and fields for its inputs.
 pub fn message(message: &Message) -> String {
     let shown = message.0.iter().map(|segment| match segment {
-        Segment::Text(text) => text.clone(),
-        Segment::Action(action) => request(action),
+        Segment::Text(text) | Segment::Explanation(text) => text.clone(),
+        Segment::Action(action) | Segment::NamedAction(action, _) => request(action),
         Segment::Input(input) => format!("`{}`", field(*input)),
     });
     shown.collect()
@@ -130,6 +130,10 @@ const fn field(input: Input) -> &'static str {
         Input::FileOfSet => "file",
         Input::Rows => "rows",
         Input::Anyway => "anyway",
+        Input::DryRun => "dry_run",
+        Input::PlanCode => "confirm",
+        Input::Keys => "keys",
+        Input::BuildAnew => "build_anew",
         Input::Actor => "Authorization",
     }
 }

@@ -4,3 +4,4 @@ pub(crate) mod action;
 pub mod command_line;
 pub mod http;
 pub(crate) mod message;
+pub mod names;

@@ -14,4 +14,5 @@ pub use add::{AddedAnswer, AnswerAddition, StatedAnswer};
 pub use decide::{TieRequest, dismiss, fetch_now, tie};
 pub use folder::{AnswerFolder, AnswerReader};
 pub use read::{AnswerDetails, AnswersOfJob, download, first_lines, notices, of_job, show};
+pub(crate) use wording::doubts_about;
 pub use wording::{notice_in_words, part_in_words, result_of_part, state_in_words, verdict_in_words};

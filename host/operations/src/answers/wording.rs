@@ -172,14 +172,9 @@ pub fn verdict_in_words(verdict: &RowVerdict) -> (String, String) {
         None | Some([]) => subject,
         Some(key) => format!("{subject} (key {})", key.join(", ")),
     };
-    let remarks = [
-        (verdict.is_disputed, ", but also accepted"),
-        (verdict.is_retried, ", retried"),
-        (verdict.is_written_off, ", written off"),
-        (verdict.decision == Some(RefusalDecision::Delivered), ", but delivered in another file"),
-        (verdict.is_unknown, ", but no row of the file has this id"),
-    ];
-    let remarks: String = remarks.into_iter().filter_map(|(applies, words)| applies.then_some(words)).collect();
+    let decisions = [(verdict.is_retried, ", retried"), (verdict.is_written_off, ", written off")];
+    let decisions: String = decisions.into_iter().filter_map(|(applies, words)| applies.then_some(words)).collect();
+    let remarks = doubts_about(verdict).fold(decisions, |remarks, doubt| remarks + ", but " + doubt);
     let result = match verdict.result {
         _ if verdict.code == MENTIONED => "undecided",
         AnswerResult::Refused if verdict.is_return => "returned",
@@ -277,4 +272,14 @@ fn subject_in_words(about: VerdictSubject, key: Option<&[String]>) -> String {
         VerdictSubject::Group => format!("the group {key}"),
         VerdictSubject::Row => key,
     }
+}
+
+/// What speaks against the partner's verdict on a row.
+pub(crate) fn doubts_about(verdict: &RowVerdict) -> impl Iterator<Item = &'static str> + use<> {
+    let doubts = [
+        (verdict.is_disputed, "also accepted"),
+        (verdict.decision == Some(RefusalDecision::Delivered), "delivered in another file"),
+        (verdict.is_unknown, "no row of the file has this id"),
+    ];
+    doubts.into_iter().filter_map(|(applies, words)| applies.then_some(words))
 }

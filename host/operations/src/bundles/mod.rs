@@ -138,7 +138,10 @@ impl Bundles {
             let status = DestinationStatus::read(pool, bundle, destination, state, obstacles, &self.refused).await?;
             all.push((status, Some(destination)));
         }
-        all.extend(self.unread_of(bundle).map(|state| (DestinationStatus::unread(bundle, state, &self.refused), None)));
+        for state in self.unread_of(bundle) {
+            let next = resumed_by(pool, state).await?;
+            all.push((DestinationStatus { next, ..DestinationStatus::unread(bundle, state, &self.refused) }, None));
+        }
         Ok(all)
     }
 
@@ -226,7 +229,7 @@ impl DestinationStatus {
             how: how.to_owned(),
             why,
             in_database: state.map(|state| state.revision),
-            next: state.and_then(resumed_by),
+            next: if let Some(state) = state { resumed_by(pool, state).await? } else { None },
             checked: check
                 .as_ref()
                 .map_or_else(|| "not checked since last change".to_owned(), CheckSummary::in_few_words),
@@ -255,7 +258,7 @@ impl DestinationStatus {
     fn unread(bundle: &ExaminedBundle, state: &DestinationState, hosts: &RefusedChanges) -> Self {
         let why =
             fault_of(bundle, state).map(|problem| format!("{problem}{}{}", goes_on(Some(state), hosts), also(state)));
-        Self { how: "refused".to_owned(), why, next: resumed_by(state), ..Self::of_database(state) }
+        Self { how: "refused".to_owned(), why, ..Self::of_database(state) }
     }
 
     /// The status of a destination that no bundle in the directory has.

@@ -172,9 +172,13 @@ impl DestinationProfile {
 
     /// What a person must confirm before its jobs continue, with the facts behind it.
     pub fn rows_question(&self) -> Option<String> {
-        self.rows_wait.map(|wait| {
-            self.record_of_rows.change.iter().fold(wait.sentence().to_owned(), |text, change| text + " " + change)
-        })
+        Some(format!("{} {}", self.cause_of_rows_wait()?, self.rows_wait?.hint()))
+    }
+
+    /// The same without the commands that end the wait.
+    pub fn cause_of_rows_wait(&self) -> Option<String> {
+        let cause = self.rows_wait?.cause().to_owned();
+        Some(self.record_of_rows.change.iter().fold(cause, |text, change| text + " " + change))
     }
 
     pub fn zone(&self) -> Option<Zone> {

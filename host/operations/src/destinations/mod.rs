@@ -16,6 +16,7 @@ use waybill_store::{self as store, DestinationState, Pool, StoreError, Switch, S
 use crate::actions::action::Action;
 use crate::actions::command_line;
 use crate::actions::message::Message;
+use crate::actions::names::Names;
 use crate::destinations::refused_changes::RefusedChanges;
 use crate::error::OperationError;
 use crate::server_check;
@@ -98,7 +99,8 @@ pub(crate) async fn summarize(
     obstacles: Obstacles,
     refused: &RefusedChanges,
 ) -> Result<DestinationSummary, StoreError> {
-    let ((status, why), next) = (checked_status(&state, obstacles), resumed_by(&state));
+    let (status, why) = checked_status(&state, obstacles);
+    let next = resumed_by(pool, &state).await?;
     let why = if state.enabled { why } else { disabled_by(pool, state.id).await? };
     let status = if !state.enabled && is_retired(pool, state.id).await? { RETIRED } else { status };
     let (status, why) = match (refused.in_words(state.id).filter(|_| state.enabled), why) {
@@ -212,7 +214,7 @@ pub(crate) fn not_found(tenant: Uuid, typed: &str) -> OperationError {
 
 /// Says that the tenant has no such destination.
 pub(crate) fn missing(tenant: Uuid, typed: &str) -> Message {
-    Message::new(format!("the tenant {tenant} has no destination {typed}; `"))
+    Message::new(format!("the tenant has no destination {typed}; `"))
         .action(Action::ListDestinations { tenant })
         .text("` shows its destinations")
 }
@@ -286,9 +288,12 @@ pub(crate) async fn disabled_by(pool: &store::Pool, destination: Uuid) -> Result
 }
 
 /// The command that resumes the destination, if it needs attention.
-pub(crate) fn resumed_by(state: &DestinationState) -> Option<String> {
-    (state.enabled && state.attention.is_some())
-        .then(|| command_line::resume(DestinationId(state.id), TenantId(state.tenant)))
+pub(crate) async fn resumed_by(pool: &Pool, state: &DestinationState) -> Result<Option<String>, StoreError> {
+    if !state.enabled || state.attention.is_none() {
+        return Ok(None);
+    }
+    let action = Action::ResumeDestination { tenant: state.tenant, destination: state.id };
+    Ok(Some(command_line::command_with(&action, &Names::read(pool, state.tenant, Some(state.id)).await?)))
 }
 
 /// Resolves a destination's name or id, and refuses one that the tenant does not have.

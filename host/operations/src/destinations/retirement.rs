@@ -6,13 +6,19 @@ use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_store::retirements::{self, StillOwed};
 
 use crate::actions::message::Message;
+use crate::actions::names::Names;
 use crate::error::OperationError;
 use crate::text::words::{at, counted};
 
 /// A line for each kind of thing that is unfinished, with what to do about it.
-pub fn in_words(owed: &StillOwed, TenantId(tenant): TenantId, DestinationId(destination): DestinationId) -> String {
-    let own = format!("{destination} --tenant {tenant}");
-    let at_it = format!("--tenant {tenant} --destination {destination}");
+pub fn in_words(
+    owed: &StillOwed,
+    TenantId(tenant): TenantId,
+    DestinationId(destination): DestinationId,
+    names: &Names,
+) -> String {
+    let own = names.destination_of(tenant, destination);
+    let at_it = format!("--destination {own}");
     let kinds = [
         (
             owed.open_jobs,

@@ -23,6 +23,7 @@ pub(super) fn diagnoses(concerns: &[Concern], destinations: &[DestinationHealth]
             destinations: [concern.destination].into(),
             tenant: Some(concern.tenant),
             job: concern.job,
+            answer: concern.answer,
             ..in_words(concern).into()
         });
         Diagnosis { items: items.collect(), ..check(kind.clone(), None::<Finding>, kinds::advice(kind)) }

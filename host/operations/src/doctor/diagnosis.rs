@@ -44,6 +44,8 @@ pub struct Finding {
     pub tenant: Option<Uuid>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<Uuid>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub answer: Option<Uuid>,
     /// The text without a figure that changes, under which releases up to 0.5.0 stored a snooze.
     #[serde(skip)]
     pub(super) wording: String,

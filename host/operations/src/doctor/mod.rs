@@ -18,6 +18,7 @@ use time::{Duration, OffsetDateTime};
 use uuid::Uuid;
 use waybill_rules::attention::{AttentionKind, Source};
 use waybill_rules::policy::WaitReason;
+use waybill_rules::stored_text::token_label;
 use waybill_store::Pool;
 use waybill_store::health::{self, DestinationHealth, Health};
 use waybill_store::hosts::{self, Host, HostRole};
@@ -299,12 +300,7 @@ impl Examination {
         });
         let tokens = self.health.expiring_tokens.iter().map(|token| {
             let ends = if token.has_expired { "expired" } else { "expires" };
-            format!(
-                "the token {} {} {ends} at {}",
-                token.name,
-                crate::text::ids::token_label(token.id),
-                token.expires_at
-            )
+            format!("the token {} {} {ends} at {}", token.name, token_label(token.id), token.expires_at)
         });
         vec![
             check(

@@ -19,7 +19,7 @@ use super::receipt::DeliveryReceipt;
 use super::sending::Sending;
 use super::{Record, file_set, kept_file};
 use crate::text::titles;
-use crate::text::words::{at, bounded, day_and_time, is_generated_key, shortened, stopped, without_commands};
+use crate::text::words::{at, bounded, day_and_time, is_generated_key, shortened, stopped};
 
 /// Most characters of a file's name or a delivery key.
 const NAME: usize = 200;
@@ -287,7 +287,7 @@ fn other_jobs(record: &Record) -> Vec<String> {
             .push("The partner's answer contradicts the recorded outcome of another job for this delivery.".to_owned());
     }
     if state.is_undelivered_so_far() {
-        notes.extend(record.delivery().sentence.as_deref().map(without_commands));
+        notes.extend(record.delivery().sentence);
     }
     notes
 }

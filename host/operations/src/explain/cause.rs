@@ -2,8 +2,9 @@
 //!
 //! The errors of a tenant's database are recorded without a row's values. Other texts can quote one: a plugin's
 //! message, from which the host removes only the values that it recognizes; a server's reply after the upload; a
-//! partner's reason for a refusal; and text that a person wrote. [`cause_without_values`] leaves those out.
+//! partner's reason for a refusal; and text that a person wrote. [`Cause::without_values`] leaves those out.
 
+use serde::Serialize;
 use waybill_remote::Refusal;
 use waybill_rules::job::evidence::{Answer, Evidence, PublishForm};
 use waybill_rules::job::model::Job;
@@ -36,12 +37,6 @@ pub fn cause(job: &Job, events: &[AttemptEvent]) -> Option<String> {
     Cause::of(job, events).map(|cause| cause.sentence)
 }
 
-/// Like [`cause`], but without any text that could quote a value of a row. Use it for what leaves the installation, such
-/// as mail and chat.
-pub fn cause_without_values(job: &Job, events: &[AttemptEvent]) -> Option<String> {
-    Cause::of(job, events).map(|cause| cause.without_values)
-}
-
 /// True if the job has failed because another of our own deliveries has its final name.
 pub(super) fn has_name_of_another_delivery(job: &Job, events: &[AttemptEvent]) -> bool {
     job.failure_reason == Some(FailureReason::FinalNameOccupied)
@@ -53,13 +48,36 @@ pub(crate) fn against(answer: &PartnerAnswer) -> Option<String> {
     answered(answer).map(|cause| cause.sentence)
 }
 
-struct Cause {
+pub(crate) struct Cause {
+    pub kind: CauseKind,
     sentence: String,
-    without_values: String,
+    /// The sentence without any text that could quote a value of a row. Use it for what leaves the installation, such
+    /// as mail and chat.
+    pub without_values: String,
+}
+
+/// What the deliveries that went wrong for one reason have in common.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum CauseKind {
+    /// An error that was stored as text, without a code.
+    StoredError,
+    Answer(AnswerKind),
+    /// It has the code of the rejection.
+    Rejected(String),
+    SettledByPerson,
+    Failure(Option<FailureReason>),
+    WorkerLost,
+    /// It has the status of the reply, if there is one.
+    PublishRefused(Option<u32>),
+    PublishUnconfirmed,
+    UploadFailed(Option<u32>),
+    /// It has the code of the conclusion.
+    Unknown(Option<&'static str>),
 }
 
 impl Cause {
-    fn of(job: &Job, events: &[AttemptEvent]) -> Option<Self> {
+    pub fn of(job: &Job, events: &[AttemptEvent]) -> Option<Self> {
         if let Some(answer) = PartnerAnswer::of(job, events).and_then(|answer| answered(&answer)) {
             return Some(answer);
         }
@@ -67,7 +85,9 @@ impl Cause {
             Status::Failed => Some(failed(job, events)),
             Status::Rejected => {
                 let said = job.rejection.as_ref().and_then(|rejection| rejection.get("sentence")?.as_str());
-                Some(Self::plain(&stopped(&shortened(said.unwrap_or("No reason is recorded"), 2 * MOST_WORDS))))
+                let code = job.rejection.as_ref().and_then(|rejection| rejection.get("code")?.as_str());
+                let kind = CauseKind::Rejected(code.unwrap_or_default().to_owned());
+                Some(Self::plain(kind, &stopped(&shortened(said.unwrap_or("No reason is recorded"), 2 * MOST_WORDS))))
             }
             Status::OutcomeUnknown => Some(unknown(job, events)),
             Status::Queued
@@ -79,21 +99,21 @@ impl Cause {
         }
     }
 
-    fn plain(sentence: &str) -> Self {
-        Self { sentence: sentence.to_owned(), without_values: sentence.to_owned() }
+    fn plain(kind: CauseKind, sentence: &str) -> Self {
+        Self { kind, sentence: sentence.to_owned(), without_values: sentence.to_owned() }
     }
 
     /// Our own text, followed by a quotation from somebody else.
-    fn quoting(own: &str, quoted: Option<&str>) -> Self {
+    fn quoting(kind: CauseKind, own: &str, quoted: Option<&str>) -> Self {
         let quoted = quoted.filter(|text| !text.trim().is_empty());
         let quoted = quoted.map_or_default(|text| format!(": {}", literal(&shortened(text, MOST_WORDS))));
-        Self { sentence: stopped(&format!("{own}{quoted}")), without_values: stopped(own) }
+        Self { kind, sentence: stopped(&format!("{own}{quoted}")), without_values: stopped(own) }
     }
 
     /// A recorded error. `otherwise` takes its place where it could quote a value.
     fn error(recorded: &str, otherwise: &str) -> Self {
         let without_values = error_text::without_values(recorded).unwrap_or_else(|| otherwise.to_owned());
-        Self { sentence: error_text::in_short(recorded), without_values }
+        Self { kind: CauseKind::StoredError, sentence: error_text::in_short(recorded), without_values }
     }
 }
 
@@ -104,32 +124,35 @@ fn answered(answer: &PartnerAnswer) -> Option<Cause> {
         AnswerKind::Duplicate => "The partner reported this file as a duplicate",
         AnswerKind::OtherContent => "The partner accepted content that differs from what we sent",
     };
-    Some(Cause::quoting(own, answer.reason.as_deref()))
+    Some(Cause::quoting(CauseKind::Answer(answer.kind), own, answer.reason.as_deref()))
 }
 
 fn failed(job: &Job, events: &[AttemptEvent]) -> Cause {
     let last = events.iter().rev().find(|event| concludes(event.kind) || event.kind == EventKind::AttemptsExhausted);
-    let Some(last) = last else { return Cause::plain("The cause is no longer stored.") };
+    let plain = |sentence| Cause::plain(CauseKind::Failure(job.failure_reason), sentence);
+    let Some(last) = last else { return plain("The cause is no longer stored.") };
     if text(last, "/evidence_ref").is_some() {
         let who = shortened(last.observed_by.as_deref().unwrap_or("A person"), MOST_WORDS);
-        return Cause::quoting(&format!("{who} recorded it as not delivered"), text(last, "/reason"));
+        return Cause::quoting(
+            CauseKind::SettledByPerson,
+            &format!("{who} recorded it as not delivered"),
+            text(last, "/reason"),
+        );
     }
     let recorded = text(last, "/cause").or_else(|| text(last, "/why")).or_else(|| text(last, "/proof/because"));
     match (job.failure_reason, recorded) {
         (Some(FailureReason::AttemptsExhausted), Some(why)) => Cause::error(why, "All its attempts failed."),
         (Some(FailureReason::AttemptsExhausted), None) => {
-            Cause::plain("The worker stopped responding during the last attempt.")
+            Cause::plain(CauseKind::WorkerLost, "The worker stopped responding during the last attempt.")
         }
         (Some(FailureReason::FinalNameOccupied), Some(cause)) if cause.contains(NAME_IS_OURS) => {
-            Cause::plain(&error_text::in_short(cause))
+            Cause::plain(CauseKind::StoredError, &error_text::in_short(cause))
         }
-        (Some(FailureReason::FinalNameOccupied), _) => {
-            Cause::plain("The partner already has a file with the same name.")
-        }
-        (Some(FailureReason::OriginalDelivered), _) => Cause::plain("An earlier job had already delivered the file."),
+        (Some(FailureReason::FinalNameOccupied), _) => plain("The partner already has a file with the same name."),
+        (Some(FailureReason::OriginalDelivered), _) => plain("An earlier job had already delivered the file."),
         (Some(FailureReason::NotDelivered), _) => not_delivered(last, events),
         (Some(FailureReason::BuildFailed) | None, Some(cause)) => Cause::error(cause, PLUGIN_ERROR),
-        (Some(FailureReason::BuildFailed) | None, None) => Cause::plain("The file could not be built."),
+        (Some(FailureReason::BuildFailed) | None, None) => plain("The file could not be built."),
     }
 }
 
@@ -144,23 +167,29 @@ fn not_delivered(last: &AttemptEvent, events: &[AttemptEvent]) -> Cause {
         Evidence::Publish { answer: Answer::Refused { code: Some(status @ 100..), text }, .. } => {
             let words = parse_partner_text(&text).map(str::to_owned).or(call.as_deref().map(error_text::in_full));
             Some(Cause::quoting(
+                CauseKind::PublishRefused(Some(status)),
                 &format!("The API refused the file with status {status}"),
                 Some(&words.unwrap_or(text)),
             ))
         }
         Evidence::Publish { answer: Answer::Refused { code, text }, form: PublishForm::CreateWhole } => {
-            Some(Cause::quoting(&format!("The storage service refused the file{}", because_of(code)), Some(&text)))
+            Some(Cause::quoting(
+                CauseKind::PublishRefused(code),
+                &format!("The storage service refused the file{}", because_of(code)),
+                Some(&text),
+            ))
         }
         Evidence::Publish { answer: Answer::Unanswered { why }, .. } if quotes_a_reply(&why) => {
-            Some(Cause::quoting("The server did not confirm the file", Some(&why)))
+            Some(Cause::quoting(CauseKind::PublishUnconfirmed, "The server did not confirm the file", Some(&why)))
         }
         Evidence::Publish { answer: Answer::Refused { code, text }, .. } => {
             let own = format!("The server refused to give the file its final name{}", because_of(code));
-            Some(Cause::quoting(&own, Some(&text)))
+            Some(Cause::quoting(CauseKind::PublishRefused(code), &own, Some(&text)))
         }
-        Evidence::Publish { answer: Answer::Unanswered { .. }, .. } => {
-            Some(Cause::plain("The server did not reply to the request that completes the delivery."))
-        }
+        Evidence::Publish { answer: Answer::Unanswered { .. }, .. } => Some(Cause::plain(
+            CauseKind::PublishUnconfirmed,
+            "The server did not reply to the request that completes the delivery.",
+        )),
         Evidence::Receipt(receipt) => match (receipt.held_back, receipt.call) {
             (Some(why), _) => Some(Cause::error(&why, "The host did not start the upload.")),
             (None, Some(call)) => Some(failed_upload(&call)),
@@ -174,9 +203,12 @@ fn not_delivered(last: &AttemptEvent, events: &[AttemptEvent]) -> Cause {
     });
     told.unwrap_or_else(|| {
         if conclusion(last) == Some(NotDeliveredProof::NoFence.as_str()) {
-            Cause::plain("The worker stopped responding before it could complete the delivery.")
+            Cause::plain(CauseKind::WorkerLost, "The worker stopped responding before it could complete the delivery.")
         } else {
-            Cause::plain("The last step of the delivery was never completed.")
+            Cause::plain(
+                CauseKind::Failure(Some(FailureReason::NotDelivered)),
+                "The last step of the delivery was never completed.",
+            )
         }
     })
 }
@@ -203,7 +235,11 @@ fn failed_upload(call: &str) -> Cause {
         because_of(status)
     };
     let words = words.filter(|_| !because.is_empty()).unwrap_or(&text);
-    Cause::quoting(&format!("{failed}{because}"), Some(words.trim_start_matches("not sent: ")))
+    Cause::quoting(
+        CauseKind::UploadFailed(status),
+        &format!("{failed}{because}"),
+        Some(words.trim_start_matches("not sent: ")),
+    )
 }
 
 /// Continues a sentence with what the status of a server's refusal means. It is empty if that names no single cause.
@@ -233,7 +269,8 @@ fn unknown(job: &Job, events: &[AttemptEvent]) -> Cause {
         _ => None,
     });
     let own = if is_stored { STORED_WITH_AN_ERROR } else { "The server's reply does not show whether it has the file" };
-    reply.map_or_else(|| Cause::plain(reason), |why| Cause::quoting(own, Some(&why)))
+    let kind = CauseKind::Unknown(why.map(WhyUnknown::as_str));
+    Cause::quoting(kind, if reply.is_some() { own } else { reason }, reply.as_deref())
 }
 
 #[cfg(test)]
@@ -244,6 +281,10 @@ mod tests {
     use super::*;
     use crate::explain::partner_side::tests::event;
     use crate::explain::status_text::tests::job;
+
+    fn cause_without_values(job: &Job, events: &[AttemptEvent]) -> Option<String> {
+        Cause::of(job, events).map(|cause| cause.without_values)
+    }
 
     #[test]
     fn a_failed_upload_names_the_kind_of_refusal_in_mail_and_in_the_status() {

@@ -1,10 +1,9 @@
 //! What a job's deadline, size and position in the delivery order add to its explanation.
 
-use uuid::Uuid;
 use waybill_rules::file_set::FileSet;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
-use waybill_rules::policy::Conditions;
+use waybill_rules::policy::{Conditions, JobAhead};
 
 use super::{file_set, kept_file};
 use crate::text::words::at;
@@ -52,9 +51,9 @@ pub(super) fn after_loss(conditions: &Conditions) -> Option<String> {
 }
 
 /// The job that this one waits for, in the delivery order or for its file name.
-pub(super) fn job_before(conditions: &Conditions) -> Option<Uuid> {
+pub(super) fn job_before(conditions: &Conditions) -> Option<&JobAhead> {
     let in_order = conditions.order.as_ref().and_then(|order| order.ahead.as_ref());
-    Some(in_order.or_else(|| conditions.name_wait.as_ref()?.ahead.as_ref())?.job)
+    in_order.or_else(|| conditions.name_wait.as_ref()?.ahead.as_ref())
 }
 
 fn holds_up(conditions: &Conditions) -> bool {

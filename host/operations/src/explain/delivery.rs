@@ -76,9 +76,7 @@ fn of_the_order(AutomaticRetryOutlook { verdict, .. }: AutomaticRetryOutlook) ->
     let why_not = match verdict {
         AutomaticRetryVerdict::Due => return "It will be retried automatically.".to_owned(),
         AutomaticRetryVerdict::Held => {
-            return "Automatic retry is paused after a database restore or failover. `waybill \
-                 database accept --dry-run` shows whether it would retry this delivery."
-                .to_owned();
+            return "Automatic retry is paused after a database restore or failover.".to_owned();
         }
         AutomaticRetryVerdict::WaitsForNewer => {
             return "Automatic retry is waiting for a newer delivery, and retries this one only \

@@ -5,7 +5,7 @@
 
 use waybill_rules::stored_text::{
     IN_LINE, PLUGIN_FAILED, PLUGIN_TRAPPED, PLUGIN_VIOLATED, QUERY_FAILED, QUERY_REFUSED, parse_missing_parameter,
-    parse_unfilled_placeholder,
+    parse_unfilled_placeholder, split_at_job,
 };
 
 use crate::text::words::{sentence, shortened};
@@ -79,10 +79,7 @@ fn plugins_message(recorded: &str) -> Option<String> {
 
 /// Leaves out a `(job ID)` that follows a delivery key.
 fn without_job_id(text: String) -> String {
-    match text.split_once(" (job ").and_then(|(start, rest)| Some((start, rest.split_once(')')?))) {
-        Some((start, (id, end))) if id.parse::<uuid::Uuid>().is_ok() => format!("{start}{end}"),
-        Some(_) | None => text,
-    }
+    split_at_job(&text).map(|(before, _, after)| format!("{before}{after}")).unwrap_or(text)
 }
 
 fn before<'a>(text: &'a str, mark: &str) -> &'a str {

@@ -2,10 +2,8 @@
 
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
-use waybill_rules::keeping::KeptFile;
 use waybill_rules::policy::Conditions;
 use waybill_rules::shown::literal;
-use waybill_rules::stored_text::SAME_CONTENT;
 
 use super::family::Family;
 use super::sending::Sending;
@@ -61,11 +59,6 @@ pub(super) fn remarks(conditions: &Conditions) -> Vec<String> {
         )
     }));
     remarks
-}
-
-/// True if the file waits because an earlier delivery had the same content. Only the worker's sentence records that.
-pub(super) fn has_earlier_content(kept: &KeptFile) -> bool {
-    kept.waits_because.as_ref().is_some_and(|why| why.contains(SAME_CONTENT))
 }
 
 /// True of a resend that has ended without a delivery, if a later one has delivered the file or still may.

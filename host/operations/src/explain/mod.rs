@@ -55,6 +55,7 @@ pub(crate) mod held;
 mod history;
 pub(crate) mod kept_file;
 mod later_looks;
+mod mentions;
 pub(crate) mod partly_accepted;
 mod partner_side;
 pub(crate) mod pieces;
@@ -80,13 +81,14 @@ use std::time::Duration;
 pub use advice::Recommendation;
 pub(crate) use advice::RowPlans;
 pub use advice::listed::{JobAdvice, advise};
-pub(crate) use cause::against;
-pub use cause::{cause, cause_without_values};
+pub use cause::cause;
+pub(crate) use cause::{Cause, CauseKind, against};
 pub(crate) use conditions::awaits_approval;
 pub(crate) use delivery::older_over_newer;
 pub use delivery::{Delivery, DeliveryState};
 pub(crate) use evidence::needs_cleanup;
 pub(crate) use family::Family;
+pub use mentions::Mention;
 pub use partner_side::{AnswerKind, Awaited, PartnerAnswer, PartnerSide, SeenKind};
 pub(crate) use reading::zone;
 pub use receipt::DeliveryReceipt;
@@ -115,6 +117,7 @@ use self::sending::Sending;
 use self::situation::Stage;
 use self::trigger::Unconfirmed;
 use crate::actions::action::Action;
+use crate::actions::names::Names;
 use crate::answers::standing;
 use crate::jobs::waiting::{JobWaits, Wait};
 
@@ -182,6 +185,9 @@ pub struct Story {
     /// Present if a query of its destination has a `row_key`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keyed_rows: Option<RowsOfJob>,
+    /// The other jobs and the answers that its texts may mention.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mentions: Vec<Mention>,
 }
 
 /// What is recorded about a job.
@@ -201,8 +207,7 @@ pub struct Record {
     disabled_by: Option<String>,
     is_retired: bool,
     waits: JobWaits,
-    /// A sentence that says which rule of the destination makes the job wait.
-    ruled: Option<String>,
+    rule: Option<queue_reason::Rule>,
     pub(crate) conditions: Conditions,
     pub(crate) unrefused_copy: Option<String>,
     changed_query: Option<changed_query::ChangedQuery>,
@@ -277,6 +282,12 @@ impl Record {
         other.unwrap_or(&self.job)
     }
 
+    /// How commands name the job's tenant and destination.
+    pub fn names(&self) -> Names {
+        let destination = self.destination.as_ref().filter(|state| state.tenant == self.job.tenant);
+        Names::new(self.tenant_option.as_deref(), destination.map(|state| (state.id, state.name.as_str())))
+    }
+
     pub(crate) fn destination_name(&self) -> &str {
         self.destination
             .as_ref()
@@ -301,8 +312,10 @@ impl Record {
     }
 
     fn own_status(&self) -> String {
-        let because = status_text::because(self.family.events(self.job.id));
-        let of_file = || status_text::status(&self.job, because.as_deref(), &self.queue_reason(), &self.partner);
+        let events = self.family.events(self.job.id);
+        let (because, why_unknown) = (status_text::because(events), status_text::why_unknown(events));
+        let of_file =
+            || status_text::status(&self.job, because.as_deref(), why_unknown, &self.queue_reason(), &self.partner);
         let status = match self.situation().stage {
             _ if let Some(at) = self.purged_at => return purged::status(at),
             Stage::InRecovery if self.held => return held::STATUS.to_owned(),
@@ -339,12 +352,11 @@ impl Record {
             .conditions
             .serial
             .filter(|serial| *serial > 0 && is_single && is_open && self.conditions.last_serial == Some(*serial))?;
-        let tenant = self.tenant_option.as_ref().map_or_default(|name| format!(" --tenant {name}"));
         Some(format!(
             "The next file gets a new serial number. If the partner expects the number {serial} again, first have them \
              remove this file and their answer, which would be in the way of the new ones. Then set the last \
-             number to {last}: `waybill partner serial {}{tenant} --last {last} --reason WHY`.",
-            self.destination_name(),
+             number to {last}: `waybill partner serial {} --last {last} --reason WHY`.",
+            self.names().destination_of(self.job.tenant, self.job.destination),
             last = serial - 1
         ))
     }
@@ -374,7 +386,8 @@ impl Record {
                 .job
                 .not_before
                 .filter(|_| matches!(self.waits.first(), Some((WaitReason::StartTime { .. }, _)))),
-            ruled: self.ruled.as_deref(),
+            rule: self.rule.as_ref(),
+            names: self.names(),
             returned: Returned::of(self.family.events(self.job.id)),
         }
     }

@@ -4,7 +4,6 @@
 //! is unreachable is not recorded, so a general text is followed by the error of this job's last attempt.
 
 use time::OffsetDateTime;
-use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::EventKind;
 use waybill_rules::policy::{Conditions, WaitReason};
@@ -12,11 +11,11 @@ use waybill_rules::shown::literal;
 use waybill_store::{AttemptEvent, DestinationState};
 
 use super::error_text;
-use crate::actions::command_line::resume;
-use crate::jobs::waiting::JobWaits;
-use crate::text::words::{
-    at, bounded, is_generated_key, quoted, shortened, stopped, why_unreachable, without_commands,
-};
+use crate::actions::action::Action;
+use crate::actions::command_line::command_with;
+use crate::actions::names::Names;
+use crate::jobs::waiting::{JobWaits, waits_behind};
+use crate::text::words::{at, bounded, quoted, shortened, stopped, why_unreachable};
 
 /// The most characters that are quoted from a person or a server.
 const WORDS: usize = 400;
@@ -30,8 +29,8 @@ pub(super) struct QueueReason<'a> {
     pub is_retired: bool,
     /// The job's `not_before`, while it lies in the future.
     pub scheduled: Option<OffsetDateTime>,
-    /// A sentence that says which rule of the destination makes the job wait.
-    pub ruled: Option<&'a str>,
+    pub rule: Option<&'a Rule>,
+    pub names: Names,
     pub returned: Option<Returned>,
 }
 
@@ -42,40 +41,60 @@ pub(super) struct Returned {
     why: String,
 }
 
-/// Says which rule makes a job wait. [`QueueReason`] says more of its start time and of its destination's state.
-pub(super) fn ruled(waits: &JobWaits, destination: &str) -> Option<String> {
-    waits.iter().find_map(|(reason, wait)| match reason {
-        WaitReason::Held
-        | WaitReason::StartTime { .. }
-        | WaitReason::DestinationUnknown
-        | WaitReason::Disabled
-        | WaitReason::NeedsAttention { .. }
-        | WaitReason::Unreachable { .. }
-        | WaitReason::Probing => None,
-        WaitReason::NotServed => Some(wait.sentence.clone()),
-        // A limit that applies now says nothing about a job that first waits for something else.
-        WaitReason::AskedToWait { .. }
-        | WaitReason::WindowClosed { .. }
-        | WaitReason::Rate { .. }
-        | WaitReason::Sessions { .. } => {
-            let end = waits.iter().filter_map(|(_, wait)| Some(wait.until?.0)).max();
-            let again = end.map_or_default(|end| format!(" It is tried again soon after {}.", at(end)));
-            (waits.first()?.0 == *reason).then(|| format!("{}{again}", wait.sentence))
-        }
-        WaitReason::Rows(_)
-        | WaitReason::SmallExport { .. }
-        | WaitReason::Approval { .. }
-        | WaitReason::CalendarEnded { .. }
-        | WaitReason::InSet { .. }
-        | WaitReason::Pieces { .. }
-        | WaitReason::QueryChanged { .. }
-        | WaitReason::OtherBundle
-        | WaitReason::Unprotected { .. }
-        | WaitReason::InOrder { .. }
-        | WaitReason::SerialHeld
-        | WaitReason::NameTaken { .. }
-        | WaitReason::BrokerAway => Some(reason.sentence(destination)),
-    })
+/// The rule of the destination that makes a job wait.
+#[derive(Debug, Clone)]
+pub(super) struct Rule {
+    in_full: String,
+    /// It has no commands and ids.
+    in_short: String,
+}
+
+impl Rule {
+    /// [`QueueReason`] says more of the job's start time and of its destination's state.
+    pub fn of(waits: &JobWaits, conditions: &Conditions, destination: &str) -> Option<Self> {
+        waits.iter().find_map(|(reason, wait)| {
+            let in_short = match reason {
+                WaitReason::Held
+                | WaitReason::StartTime { .. }
+                | WaitReason::DestinationUnknown
+                | WaitReason::Disabled
+                | WaitReason::NeedsAttention { .. }
+                | WaitReason::Unreachable { .. }
+                | WaitReason::Probing => return None,
+                WaitReason::NotServed => {
+                    return Some(Self { in_full: wait.sentence.clone(), in_short: wait.sentence.clone() });
+                }
+                // A limit that applies now says nothing about a job that first waits for something else.
+                WaitReason::AskedToWait { .. }
+                | WaitReason::WindowClosed { .. }
+                | WaitReason::Rate { .. }
+                | WaitReason::Sessions { .. } => {
+                    let end = waits.iter().filter_map(|(_, wait)| Some(wait.until?.0)).max();
+                    let again = end.map_or_default(|end| format!(" It is tried again soon after {}.", at(end)));
+                    let (in_full, in_short) = (wait.sentence.clone() + &again, reason.cause(destination) + &again);
+                    return (waits.first()?.0 == *reason).then_some(Self { in_full, in_short });
+                }
+                WaitReason::InOrder { ahead, .. } => format!("{}.", waits_behind(ahead)),
+                // The warning for the approver has a place of its own.
+                WaitReason::Approval { .. } if conditions.resends.is_none() => {
+                    conditions.file_to_approve()?.awaited_approver()
+                }
+                WaitReason::Rows(_)
+                | WaitReason::SmallExport { .. }
+                | WaitReason::Approval { .. }
+                | WaitReason::CalendarEnded { .. }
+                | WaitReason::InSet { .. }
+                | WaitReason::Pieces { .. }
+                | WaitReason::QueryChanged { .. }
+                | WaitReason::OtherBundle
+                | WaitReason::Unprotected { .. }
+                | WaitReason::SerialHeld
+                | WaitReason::NameTaken { .. }
+                | WaitReason::BrokerAway => reason.cause(destination),
+            };
+            Some(Self { in_full: reason.sentence(destination), in_short })
+        })
+    }
 }
 
 impl Returned {
@@ -91,9 +110,9 @@ impl QueueReason<'_> {
         match (self.scheduled, self.blocked(job)) {
             (Some(time), Some(blocked)) => format!("It does not start before {}. {blocked}", at(time)),
             (Some(time), None) => format!("It does not start before {}. Then it waits for {}.", at(time), self.host()),
-            (None, Some(blocked)) => self.ruled.map_or(blocked.clone(), |ruled| format!("{ruled} {blocked}")),
-            (None, None) => match self.ruled {
-                Some(ruled) => ruled.to_owned(),
+            (None, Some(blocked)) => self.rule.map_or(blocked.clone(), |rule| format!("{} {blocked}", rule.in_full)),
+            (None, None) => match self.rule {
+                Some(rule) => rule.in_full.clone(),
                 None => match &self.returned {
                     Some(own) => format!(
                         "It is waiting for {}. Its last attempt returned it to the queue: {}",
@@ -108,14 +127,7 @@ impl QueueReason<'_> {
 
     /// The same reasons as [`Self::sentence`], without commands and ids.
     pub fn in_short(&self, conditions: &Conditions) -> Vec<String> {
-        let ahead = conditions.job_ahead();
-        let ruled = self.ruled.map(|ruled| match ahead.filter(|ahead| ruled.contains(&ahead.job.to_string())) {
-            Some(ahead) if !is_generated_key(&ahead.delivery_key) => {
-                format!("It waits for the delivery before it, {}.", quoted(&ahead.delivery_key, WORDS))
-            }
-            Some(_) => "It waits for the delivery before it.".to_owned(),
-            None => without_commands(ruled),
-        });
+        let ruled = self.rule.map(|rule| rule.in_short.clone());
         let blocked = self.destination.and_then(|state| match (state.enabled, &state.attention, &state.pause) {
             (false, ..) => Some(match self.disabled_by {
                 Some(by) => {
@@ -157,10 +169,13 @@ impl QueueReason<'_> {
         }
         if let Some(attention) = &state.attention {
             return Some(format!(
-                "Its destination {name} has needed attention since {}: {} After you fix that: {}",
+                "Its destination {name} has needed attention since {}: {} After you fix that, run `{}`.",
                 at(attention.since),
                 stopped(&bounded(&attention.why, WORDS)),
-                resume(DestinationId(job.destination), TenantId(job.tenant))
+                command_with(
+                    &Action::ResumeDestination { tenant: job.tenant, destination: job.destination },
+                    &self.names
+                )
             ));
         }
         let pause = state.pause.as_ref()?;

@@ -124,7 +124,7 @@ impl Record {
         partner.after_loss = conditions::after_loss(&conditions);
         Ok(Self {
             held,
-            ruled: queue_reason::ruled(&waits, destination.as_ref().map_or("", |state| &state.name)),
+            rule: queue_reason::Rule::of(&waits, &conditions, destination.as_ref().map_or("", |state| &state.name)),
             may_have_been_replaced: held::may_have_been_replaced(pool, &job).await?,
             problem,
             rows: common.rows.get(&job.id).cloned(),

@@ -3,6 +3,7 @@
 use uuid::Uuid;
 use waybill_rules::file_set::FileSet;
 use waybill_rules::job::status::{FailureReason, Status};
+use waybill_rules::keeping::ApprovalCause;
 use waybill_rules::pieces::Pieces;
 use waybill_rules::policy::WaitReason;
 use waybill_rules::rows::{RowsObstacle, RowsWait};
@@ -268,14 +269,14 @@ fn queued(record: &Record) -> Option<Need<'_>> {
     let to_approve = conditions.file_to_approve();
     if let Some(obstacle) = to_approve.and(conditions.keyed.obstacle) {
         Some(Need::Unsendable(obstacle))
-    } else if to_approve.is_some_and(kept_file::has_earlier_content) {
+    } else if to_approve.is_some_and(|kept| kept.waits_for(ApprovalCause::SameContent)) {
         Some(Need::SameContent)
     } else if conditions::awaits_approval(job, conditions) || record.changed_query.is_some() {
         Some(Need::Approval)
     } else if destination.as_ref().is_some_and(|state| !state.enabled || state.attention.is_some()) {
         Some(Need::Destination)
     } else {
-        conditions::job_before(conditions).map(|ahead| Need::OtherJob(ahead, Relation::Ahead))
+        conditions::job_before(conditions).map(|ahead| Need::OtherJob(ahead.job, Relation::Ahead))
     }
 }
 

@@ -55,9 +55,16 @@ pub fn cancellation(outcome: CancellationOutcome, found: Status) -> String {
 
 /// The job's status together with the partner's acknowledgment, which comes first if it contradicts the recorded
 /// outcome. `because` is the reason that the last conclusion gave.
-pub(super) fn status(job: &Job, because: Option<&str>, queue: &QueueReason<'_>, partner: &PartnerSide) -> String {
+pub(super) fn status(
+    job: &Job,
+    because: Option<&str>,
+    why_unknown: Option<WhyUnknown>,
+    queue: &QueueReason<'_>,
+    partner: &PartnerSide,
+) -> String {
     let triggers = partner.triggers.as_ref().map(Unconfirmed::sentences).filter(|said| !said.is_empty());
-    let recorded = recorded(job, because, queue) + &triggers.map_or_default(|said| format!(" {said}"));
+    let recorded =
+        recorded(job, because, why_unknown, queue, partner) + &triggers.map_or_default(|said| format!(" {said}"));
     let seen = partner.seen_file.map_or_default(|seen| format!(" {}", seen.sentence()));
     let answered = |answer: &PartnerAnswer| format!("The partner {} {}", answer.kind.verb(), answer.source());
     match (&partner.answer, partner.awaited) {
@@ -71,18 +78,19 @@ pub(super) fn status(job: &Job, because: Option<&str>, queue: &QueueReason<'_>, 
         (None, awaited) => {
             let awaited = awaited.map_or_default(|awaited| format!(" {}", awaited.sentence()));
             let alert = partner.alert.as_ref().map_or_default(|alert| alert.sentence() + " ");
-            let recorded = if matches!(partner.alert, Some(Alert::FileChanged(_))) {
-                recorded.replacen("Recorded as delivered.", "Recorded as delivered, on this earlier evidence:", 1)
-            } else {
-                recorded
-            };
             format!("{alert}{recorded}{awaited}{}", if partner.seen_since { seen } else { String::new() })
         }
     }
 }
 
 /// The job's status without the partner's acknowledgment.
-fn recorded(job: &Job, because: Option<&str>, queue: &QueueReason<'_>) -> String {
+fn recorded(
+    job: &Job,
+    because: Option<&str>,
+    why_unknown: Option<WhyUnknown>,
+    queue: &QueueReason<'_>,
+    partner: &PartnerSide,
+) -> String {
     let fenced = job.publish_intended_at.is_some();
     match job.status {
         Status::Queued => queue.sentence(job),
@@ -101,11 +109,14 @@ fn recorded(job: &Job, because: Option<&str>, queue: &QueueReason<'_>) -> String
             format!("Rejected before its file was sent: {}", stopped(&bounded(said, WORDS)))
         }
         Status::Stopped => "Stopped before the upload started. Nothing was sent.".to_owned(),
+        Status::Completed if partner.answer.is_none() && matches!(partner.alert, Some(Alert::FileChanged(_))) => {
+            format!("Recorded as delivered, on this earlier evidence: {}", because.unwrap_or("No reason is recorded."))
+        }
         Status::Completed => format!("Recorded as delivered. {}", because.unwrap_or("No reason is recorded.")),
-        Status::OutcomeUnknown if fenced && because == Some(WhyUnknown::NotPromisedWhole.sentence()) => {
+        Status::OutcomeUnknown if fenced && why_unknown == Some(WhyUnknown::NotPromisedWhole) => {
             "We uploaded the file. It counts as delivered once the partner confirms it, or you do.".to_owned()
         }
-        Status::OutcomeUnknown if fenced || because == Some(WhyUnknown::TemporaryTaken.sentence()) => format!(
+        Status::OutcomeUnknown if fenced || why_unknown == Some(WhyUnknown::TemporaryTaken) => format!(
             "It is not known whether the file was delivered. {}",
             because.unwrap_or("The worker stopped responding at the last step of the delivery.")
         ),
@@ -116,6 +127,15 @@ fn recorded(job: &Job, because: Option<&str>, queue: &QueueReason<'_>) -> String
         ),
         Status::Failed => failed(job.failure_reason, job.delivery_authorized_at.is_some(), because),
     }
+}
+
+/// Why the last conclusion has left the outcome unknown, unless the server's reply says more.
+pub(super) fn why_unknown(events: &[AttemptEvent]) -> Option<WhyUnknown> {
+    if super::evidence::is_taken_without_publish(events) {
+        return Some(WhyUnknown::TemporaryTaken);
+    }
+    let code = super::evidence::conclusion(events.iter().rev().find(|event| concludes(event.kind))?)?;
+    WhyUnknown::ALL.iter().copied().find(|why| why.as_str() == code && !is_stored_with_an_error(events))
 }
 
 fn failed(reason: Option<FailureReason>, authorized: bool, because: Option<&str>) -> String {

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::actions::action::Action;
 use crate::actions::command_line;
+use crate::actions::names::Names;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
@@ -83,11 +84,11 @@ pub struct OfferedStep {
     pub asks_for: Option<Vec<crate::actions::action::Input>>,
 }
 
-impl From<Step> for OfferedStep {
-    fn from(step: Step) -> Self {
+impl OfferedStep {
+    pub(super) fn new(step: Step, names: &Names) -> Self {
         Self {
             means: step.sentence(),
-            command: step.action.as_ref().map(command_line::command),
+            command: step.action.as_ref().map(|action| command_line::command_with(action, names)),
             request: step.action.as_ref().map(crate::actions::http::request),
             asks_for: step.action.as_ref().map(Action::asks_for),
             verb: step.action.as_ref().and_then(crate::actions::http::verb_request),

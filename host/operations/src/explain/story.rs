@@ -5,8 +5,8 @@ use waybill_store::Pool;
 
 use super::situation::Stage;
 use super::{
-    DeliveryReceipt, LooksInWords, Record, Story, advice, brief, conditions, family, file_set, held, pieces, purged,
-    rows, status_text,
+    DeliveryReceipt, LooksInWords, Record, Story, advice, brief, family, file_set, held, pieces, purged, rows,
+    status_text,
 };
 use crate::actions::action::JobRef;
 use crate::error::OperationError;
@@ -50,7 +50,7 @@ impl Story {
         Self {
             job: job.id.to_string(),
             headline,
-            warning: separate_warning(record, &mut notes),
+            warning: warning(file_set::awaited_member(record).unwrap_or(record)),
             notes,
             last_decision: None,
             check_result: None,
@@ -71,6 +71,7 @@ impl Story {
             later_looks: record.partner.later_looks.filter(|_| !record.is_purged()).map(LooksInWords::of),
             to_the_partner,
             next: Vec::new(),
+            mentions: record.mentions(),
         }
     }
 }
@@ -105,11 +106,8 @@ fn to_the_partner(record: &Record, stage: Stage<'_>) -> String {
     format!("\"{copy}{words}\"")
 }
 
-/// The reason for the wait begins with the approver's warning, which the console shows above the button instead.
-fn separate_warning(Record { job, conditions, .. }: &Record, notes: &mut [String]) -> Option<String> {
-    let is_shown = conditions::awaits_approval(job, conditions) && conditions.resends.is_none();
-    let why = conditions.file_to_approve()?.waits_because.as_ref().filter(|_| is_shown)?;
-    let note = notes.iter_mut().find(|note| note.contains(why))?;
-    *note = note.replacen(&format!("{why} "), "", 1);
-    Some(why.clone())
+/// What an approver should know about the file. The notes of a resend say that.
+fn warning(Record { job, conditions, .. }: &Record) -> Option<String> {
+    let is_shown = job.status == Status::Queued && conditions.resends.is_none();
+    conditions.file_to_approve().filter(|_| is_shown)?.waits_because.clone()
 }

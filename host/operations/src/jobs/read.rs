@@ -224,8 +224,8 @@ pub(super) fn not_found(JobRef { tenant, id }: JobRef) -> OperationError {
 }
 
 pub(super) fn no_such(tenant: Uuid, id: &str) -> OperationError {
-    let message = Message::new(format!("the tenant {tenant} has no job with the id or key {id}; `"))
-        .action(Action::ListJobs { tenant });
+    let message =
+        Message::new(format!("the tenant has no job with the id or key {id}; `")).action(Action::ListJobs { tenant });
     OperationError::not_found("NotFound", message.text("` shows its jobs"))
 }
 

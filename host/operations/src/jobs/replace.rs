@@ -195,8 +195,9 @@ fn consequence(id: Uuid, key: &str, overwrite_agreement: Option<&str>, file_adop
              the job instead waits for the partner to collect it, or overwrites it if the contract allows that."
             .to_owned(),
     };
+    let key = if words::is_generated_key(key) { String::new() } else { format!(" “{key}”") };
     format!(
-        "job {id} retries the delivery “{key}”. It first checks the partner's server, where that is possible: if the \
+        "job {id} retries the delivery{key}. It first checks the partner's server, where that is possible: if the \
          original's file is there, it \
          sends nothing. {overwrites}"
     )

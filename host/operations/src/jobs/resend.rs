@@ -68,7 +68,7 @@ pub async fn plan_copy(
     let copying = Copying { anyway: request.anyway, wants_rows, ..copying(pool, found, whole_set).await? };
     let new = NewResend { id: Uuid::now_v7(), of: job.id, by: request.by, reason: request.reason, name, whole_set };
     match verbs::copy(facts, copying) {
-        Ok(plan) => Ok((plan, new)),
+        Ok(plan) => Ok((Plan { name_of_copy: new.name.clone(), ..plan }, new)),
         Err(why) => Err(refusal(pool, why, found).await),
     }
 }
@@ -87,6 +87,7 @@ pub(crate) async fn copying(pool: &Pool, found: &Record, whole_set: bool) -> Res
         is_of_other_job: conditions.resends.is_some() || is_forgotten || found.delivery().job != job.id,
         is_stored: content.is_some_and(|content| !content.removed),
         is_set_incomplete: whole_set && conditions.set.as_ref().is_some_and(|set| set.missing().is_some()),
+        is_outdated: store::verbs::has_outdated_rows(pool, &files).await?,
         has_open_copy: found.open_resend().is_some(),
         earlier_copies: store::verbs::copies(pool, job.id).await?,
         ..Copying::default()
@@ -123,21 +124,14 @@ pub async fn create_copy(
 }
 
 fn require_created(outcome: ResendOutcome, about: JobRef) -> Result<(), OperationError> {
-    let (code, text) = match outcome {
+    let why = match outcome {
         ResendOutcome::Created => return Ok(()),
-        ResendOutcome::NotDelivered => ("NotDelivered", wording::obstacle(Obstacle::NotDelivered)),
-        ResendOutcome::NotKept => ("NotKept", wording::obstacle(Obstacle::NotKept)),
-        ResendOutcome::Outdated => (
-            "Outdated",
-            "This file cannot be resent, because a newer version of one of its rows has been sent since. To \
-             send the current versions of its rows, use `waybill row resend`.",
-        ),
-        ResendOutcome::ResendOpen => ("ResendOpen", wording::obstacle(Obstacle::CopyOpen)),
+        ResendOutcome::NotDelivered => Obstacle::NotDelivered,
+        ResendOutcome::NotKept => Obstacle::NotKept,
+        ResendOutcome::Outdated => Obstacle::CopyOutdated,
+        ResendOutcome::ResendOpen => Obstacle::CopyOpen,
     };
-    Err(OperationError::conflict(
-        code,
-        Message::new(format!("Nothing was created. {text}")).see(Action::Explain(about)),
-    ))
+    Err(wording::refused(why, refusal::not_created(why, about)))
 }
 
 /// Finds the job that sends the file with this name, in the set of `job` or as `job` itself.

@@ -9,11 +9,11 @@ use uuid::Uuid;
 use waybill_rules::file_set::FileSet;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
-use waybill_rules::policy::{self, ClaimObstacles, Conditions, DestinationRules, EndedBy, WaitReason};
+use waybill_rules::policy::{self, ClaimObstacles, Conditions, DestinationRules, EndedBy, JobAhead, WaitReason};
 use waybill_store::{self as store, Circumstances, PolicyFacts, Pool, StoreError, Timestamp};
 
 use crate::destinations::refused_changes::RefusedChanges;
-use crate::text::words::{at, bounded, quoted, stopped};
+use crate::text::words::{at, bounded, is_generated_key, quoted, stopped};
 
 /// The most characters that are quoted from a server.
 const QUOTED: usize = 160;
@@ -118,13 +118,7 @@ fn in_short(reason: &WaitReason, conditions: &Conditions, destination: &str) -> 
             conditions.set.as_ref().and_then(missing_file).into_iter().chain(why.clone()).collect::<Vec<_>>().join(" ")
         }
         WaitReason::QueryChanged { .. } => "Its schedule's query has changed since the job was created.".to_owned(),
-        WaitReason::InOrder { ahead, .. } => {
-            format!(
-                "It waits for the delivery before it, {}, which is {}.",
-                quoted(&ahead.delivery_key, QUOTED),
-                ahead.status
-            )
-        }
+        WaitReason::InOrder { ahead, .. } => format!("{}, which is {}.", waits_behind(ahead), ahead.status),
         WaitReason::SerialHeld => {
             "The database was restored. The job waits until someone enters the last serial number used.".to_owned()
         }
@@ -145,6 +139,12 @@ fn in_short(reason: &WaitReason, conditions: &Conditions, destination: &str) -> 
         | WaitReason::Sessions { .. }
         | WaitReason::BrokerAway => reason.sentence(destination),
     }
+}
+
+/// The beginning of a sentence, which names the delivery unless the host has made its key up.
+pub(crate) fn waits_behind(JobAhead { delivery_key: key, .. }: &JobAhead) -> String {
+    let name = if is_generated_key(key) { String::new() } else { format!(", {}", quoted(key, QUOTED)) };
+    format!("It waits for the delivery before it{name}")
 }
 
 fn missing_file(set: &FileSet) -> Option<String> {

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::attention::{AttentionKind, Source};
 use waybill_rules::ids::{JobId, TenantId};
+use waybill_rules::stored_text;
 use waybill_store::health::Concern;
 use waybill_store::hosts::{self, HostRole};
 use waybill_store::owed::findings::{self, RecordedFinding};
@@ -135,9 +136,7 @@ fn for_tenant(finding: RecordedFinding, visible: &[DestinationState], tokens: &[
     let (destinations, names): (Vec<_>, Vec<_>) = own.map(|one| (one.id, one.name.as_str())).unzip();
     match finding.check {
         AttentionKind::Restore | AttentionKind::DatabaseDisk => Some(finding),
-        AttentionKind::Expiry
-            if tokens.iter().any(|id| finding.finding.contains(&crate::text::ids::token_label(*id))) =>
-        {
+        AttentionKind::Expiry if tokens.iter().any(|id| stored_text::is_about_token(&finding.subject, *id)) => {
             let advice =
                 "Ask an administrator for a new token with the same name. This warning ends once that one is used.";
             Some(RecordedFinding { advice: advice.to_owned(), ..finding })

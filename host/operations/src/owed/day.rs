@@ -190,7 +190,7 @@ fn sentence(cause: Cause) -> Option<String> {
             Some(words) => format!("The import has failed ({words}). Ask the partner which rows they have kept."),
             None => format!(
                 "The partner's result is not known, so the import may have failed. {}",
-                words::without_commands(&words::sentence(&why.unwrap_or_default()))
+                words::sentence(&why.unwrap_or_default())
             ),
         },
         Cause::Dismissed { by, why } => format!("{} dismissed it: {}", by?, literal(&why.unwrap_or_default())),
@@ -351,6 +351,6 @@ pub(super) fn cause_in_answers(state: FileState, answers: &Standing) -> Option<S
 pub(super) fn best_cause(state: FileState, recorded: Option<String>, job: Option<&JobSummary>) -> Option<String> {
     let of_job = job.filter(|_| needs_cause(state, recorded.as_deref())).and_then(|job| job.reason.clone());
     let refusal = job.filter(|job| job.is_refused()).and_then(|job| explain::against(job.answer.as_ref()?));
-    let cause = of_job.or(recorded).or(refusal).or(general_cause(state).map(str::to_owned));
+    let cause = of_job.or(refusal).or(recorded).or(general_cause(state).map(str::to_owned));
     cause.map(|cause| words::stopped(&words::bounded(&cause, 400)))
 }

@@ -17,7 +17,7 @@ use super::attention::{Attention, MOST_OF_A_STATE};
 use super::kinds::{self, Texts};
 use super::states::{Badge, FileState, Tone, reason};
 use crate::text::titles;
-use crate::text::words::{at, bounded, sentence, without_commands};
+use crate::text::words::{at, bounded, sentence};
 
 /// The most characters of a cause or a finding.
 const LONGEST: usize = 300;
@@ -87,7 +87,7 @@ const fn why_stopped(missing: &[HostRole]) -> &'static str {
     }
 }
 
-impl About<'_> {
+impl<'a> About<'a> {
     /// The job that it is about. An answer that needs a person is an item of its own.
     pub fn job(self) -> Option<Uuid> {
         match self {
@@ -114,6 +114,14 @@ impl About<'_> {
         match self {
             Self::File(problem) => Some((problem.tenant, problem.destination)),
             Self::Concern(concern) => Some((concern.tenant, concern.destination)),
+            Self::Hosts | Self::Check(_) => None,
+        }
+    }
+
+    pub fn destination_name(self) -> Option<&'a str> {
+        match self {
+            Self::File(problem) => Some(&problem.destination_name),
+            Self::Concern(concern) => Some(&concern.destination_name),
             Self::Hosts | Self::Check(_) => None,
         }
     }
@@ -205,7 +213,7 @@ fn of_check<'a>(findings: &[&'a RecordedFinding]) -> Option<Item<'a>> {
             tone: if first.check == AttentionKind::Restore { Tone::Bad } else { Tone::Warn },
         },
         title: bounded(&named.join("; "), LONGEST) + &more,
-        why: without_commands(&first.advice),
+        why: first.advice.clone(),
         about: About::Check(&first.check),
     })
 }

@@ -5,9 +5,11 @@
 
 use std::time::Duration;
 
+use serde_json::json;
 use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
+use waybill_rules::stored_text::without_particulars;
 use waybill_rules::zone::Zone;
 use waybill_store::owed::problems::{self, FileState, Unannounced};
 use waybill_store::owed::{conditions, expected_files, findings, incidents};
@@ -17,7 +19,7 @@ use super::states::{general_cause, label, no_job_for};
 use crate::answers::standing::Standings;
 use crate::doctor::Examination;
 use crate::error::OperationError;
-use crate::explain;
+use crate::explain::{self, Cause, CauseKind};
 
 /// The most problems that one run announces, so that a large outage does not delay a shutdown.
 const MOST_PROBLEMS: u16 = 500;
@@ -86,82 +88,59 @@ impl Watcher {
             None => None,
         };
         let masks = store::piece_content::Masks::read(&self.pool, problem.job.as_slice()).await?;
-        let why = masks.apply(&self.cause(problem, job.as_ref()).await?);
-        if problems::announce(&self.pool, problem, &why, &common_cause(problem.state.0, &why, job.as_ref())).await? {
-            let (job, state) = (problem.job.map(tracing::field::display), label(problem.state.0));
+        let state = problem.state.0;
+        let general = || (general_cause(state).unwrap_or("No cause is recorded.").to_owned(), String::new());
+        let (why, kind) = self.cause(problem, job.as_ref()).await?.unwrap_or_else(general);
+        let cause = match state {
+            // A missing file becomes an overdue one when its job is created late.
+            FileState::Missing | FileState::Overdue => "overdue".to_owned(),
+            _ => format!("{}: {}", state.code(), masks.apply(&kind)),
+        };
+        let why = masks.apply(&why);
+        if problems::announce(&self.pool, problem, &why, &cause).await? {
+            let (job, state) = (problem.job.map(tracing::field::display), label(state));
             tracing::warn!(problem = %problem.id, job, state, why, "a delivery needs attention (waybill status)");
         }
         Ok(())
     }
 
-    /// The cause of a problem, for its announcement. It is sent by mail and chat, so it quotes no value of a row, and
-    /// no person except an approver.
-    async fn cause(&self, problem: &Unannounced, job: Option<&Job>) -> Result<String, StoreError> {
-        let own = match (job, problem.due_at) {
-            (Some(_), _) if matches!(problem.state.0, FileState::Overdue | FileState::Replacing) => None,
-            (Some(job), _) if problem.state.0 == FileState::RowsRefused => {
-                let standing = Standings::read(&self.pool, &[job.id]).await?.of(job.id);
-                standing.map(|standing| format!("The partner's answer: {}. {NOT_AGAIN}", standing.summary))
+    /// The cause of a problem in words, and what tells it from the other causes of that state. The words are sent by mail
+    /// and chat, so they quote no value of a row, and no person except an approver.
+    async fn cause(&self, problem: &Unannounced, job: Option<&Job>) -> Result<Option<(String, String)>, StoreError> {
+        let state = problem.state.0;
+        let Some(job) = job else {
+            let zone = problem.time_zone.clone().and_then(|name| Zone::try_from(name).ok()).unwrap_or_default();
+            return Ok(problem.due_at.map(|due_at| (no_job_for(due_at.0, &zone), String::new())));
+        };
+        let stored = |error: String| {
+            let names = [job.expected.as_ref().map(|file| file.name.as_str()), Some(&job.delivery_key)];
+            let pattern = without_particulars(&error, &Vec::from_iter(names.into_iter().flatten()));
+            (error, pattern)
+        };
+        Ok(match state {
+            FileState::Overdue | FileState::Replacing => None,
+            FileState::RowsRefused => Standings::read(&self.pool, &[job.id]).await?.of(job.id).map(|standing| {
+                let kind = json!({ "returns": standing.returned_rows > 0, "refusals": standing.refused_rows > standing.returned_rows });
+                (format!("The partner's answer: {}. {NOT_AGAIN}", standing.summary), kind.to_string())
+            }),
+            FileState::RowsOwed => {
+                let owed = store::rows::of_job::read(&self.pool, job.id).await?.owed;
+                let kind = json!({ "owed": Vec::from_iter(owed.counts.keys()), "dropped": owed.dropped > 0 });
+                Some((explain::owed_by_delivery(&owed).join(" "), kind.to_string())).filter(|(why, _)| !why.is_empty())
             }
-            (Some(job), _) if problem.state.0 == FileState::RowsOwed => {
-                super::day::owed_rows(&self.pool, problem.state.0, Some(job.id)).await?
+            FileState::Rejected if job.status == Status::Canceled => {
+                let conditions = store::job_conditions(&self.pool, job.id).await?;
+                conditions.refusal().map(|refusal| (refusal.sentence("it"), "not_approved".to_owned()))
             }
-            (Some(job), _) if job.status == Status::Canceled && problem.state.0 == FileState::Rejected => {
-                store::job_conditions(&self.pool, job.id).await?.refusal().map(|refusal| refusal.sentence("it"))
-            }
-            (Some(job), _) => {
-                let of_job = explain::cause_without_values(job, &store::events_of(&self.pool, job.id).await?);
-                let against = problem.contradiction.clone().filter(|_| problem.state.0 == FileState::Contradicted);
+            _ => {
+                let of_job = Cause::of(job, &store::events_of(&self.pool, job.id).await?).map(|cause| match cause.kind {
+                    CauseKind::StoredError => stored(cause.without_values),
+                    kind => (cause.without_values, json!(kind).to_string()),
+                });
+                let against = problem.contradiction.clone().filter(|_| state == FileState::Contradicted).map(stored);
                 // If evidence contradicts a failure, report that evidence and not the cause of the failure.
                 if job.failure_reason.is_some() { against.or(of_job) } else { of_job.or(against) }
             }
-            (None, due_at) => {
-                let zone = problem.time_zone.clone().and_then(|name| Zone::try_from(name).ok()).unwrap_or_default();
-                due_at.map(|due_at| no_job_for(due_at.0, &zone))
-            }
-        };
-        Ok(own.unwrap_or_else(|| general_cause(problem.state.0).unwrap_or("No cause is recorded.").to_owned()))
-    }
-}
-
-/// What problems of one cause have in common: their sentence, without the names and numbers of the one file.
-fn common_cause(state: FileState, why: &str, job: Option<&Job>) -> String {
-    // A missing file becomes an overdue one when its job is created late.
-    if matches!(state, FileState::Missing | FileState::Overdue) {
-        return "overdue".to_owned();
-    }
-    let names = job.into_iter().flat_map(|job| [job.expected.as_ref().map(|file| &file.name), Some(&job.delivery_key)]);
-    let names: Vec<_> = names.flatten().collect();
-    // A key such as `a` also occurs within ordinary words, so it counts only where no letter is next to it.
-    let has_name = |word: &str, name: &str| {
-        word.split_once(name).is_some_and(|(before, after)| {
-            !before.ends_with(char::is_alphabetic) && !after.starts_with(char::is_alphabetic)
         })
-    };
-    // Counts, times and ids differ from file to file. The code of a database's error is the cause itself.
-    let is_figure =
-        |word: &str| word.starts_with(char::is_numeric) || word.chars().filter(char::is_ascii_digit).count() >= 4;
-    let is_own = |word: &str, before: &str| {
-        (is_figure(word) && before != "SQLSTATE") || names.iter().any(|name| has_name(word, name))
-    };
-    let with_word_before = why.split_whitespace().zip(std::iter::once("").chain(why.split_whitespace()));
-    let words: Vec<_> = with_word_before.filter(|(word, before)| !is_own(word, before)).map(|(word, _)| word).collect();
-    format!("{}: {}", state.code(), words.join(" "))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn causes_differ_by_their_codes_and_names_but_not_by_counts_and_times() {
-        let is_same =
-            |one, other| common_cause(FileState::Failed, one, None) == common_cause(FileState::Failed, other, None);
-        assert!(is_same(
-            "Row 17 is too late at 06:00:01Z for a-20261224.csv.",
-            "Row 3 is too late at 06:10:00Z for a-20261225.csv."
-        ));
-        assert!(!is_same("It failed with SQLSTATE 42P01.", "It failed with SQLSTATE 42704."));
-        assert!(!is_same("The column line1 is missing.", "The column line2 is missing."));
     }
 }

@@ -135,7 +135,8 @@ impl Preview {
         });
         let other_rules = (self.has_other_row_rules)
             .then_some("These `row_key` and `send` settings are not active yet, so a job may select different rows.");
-        let fixed = [other_rules, self.rows_wait.map(RowsWait::sentence), wrapped, binary];
+        let wait = self.rows_wait.map(RowsWait::sentence);
+        let fixed = [other_rules, wait.as_deref(), wrapped, binary];
         run.into_iter()
             .chain(set)
             .chain(invalid)

@@ -89,7 +89,7 @@ async fn count_query(
         _ if wait == Some(RowsWait::OtherReceiver) => (found.recorded, after_no),
         _ if search.from_the_start => (found.recorded, "unless you skip them before resuming the jobs".to_owned()),
         (Some(_), Some(question)) => {
-            plan.say(Level::Warning, "rows_wait", question.sentence().to_owned());
+            plan.say(Level::Warning, "rows_wait", question.sentence());
             (bounded(pool, RepeatSearch { from_the_start: true, ..search }).await?.recorded, after_no)
         }
         (Some(new), None) => {

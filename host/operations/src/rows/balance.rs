@@ -62,12 +62,13 @@ impl BalancedRows {
         )
     }
 
-    pub fn in_words(&self) -> String {
+    /// `destination` is how a command names it.
+    pub fn in_words(&self, destination: &str) -> String {
+        let of_late_rows = format!(
+            "Send the older rows with `waybill partner balance {destination} --send`, or write them off with `--write-off`."
+        );
         let advice = [
-            (
-                WhyOwed::Late,
-                "Send the older rows with `waybill partner balance DESTINATION --send`, or write them off with `--write-off`.",
-            ),
+            (WhyOwed::Late, of_late_rows.as_str()),
             (
                 WhyOwed::Unsure,
                 "Ask the partner about the rows that were possibly already sent. Send the missing ones with \

@@ -110,7 +110,7 @@ impl RowList {
         records.retain(|record| destinations.contains(&record.destination));
         let mut list = Self::default();
         if let Some(typed) = filter.get("job") {
-            list.job = Some(jobs::resolve(pool, tenant, within, typed).await?.id);
+            list.job = Some(jobs::named(pool, tenant, within, typed).await?.to_read.id);
         }
         let jobs = jobs_named(pool, request, list.job, &destinations, now).await?;
         let scope = Scope { pool, destinations, records, jobs };
@@ -288,6 +288,7 @@ impl Scope<'_> {
                     if record.is_possible_return { "a possible return" } else { "an answer that may be about it" };
                 row.outcome = RowOutcome::NeedsDecision;
                 row.status = format!("{}, but {what} awaits a decision", row.status);
+                row.doubts.push(format!("{what} awaits a decision"));
             }
         }
         Ok(lines)

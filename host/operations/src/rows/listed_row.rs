@@ -15,7 +15,7 @@ use waybill_store::rows::owed::{RowStanding, WhyOwed};
 use waybill_store::rows::search::InvalidRow;
 
 use super::keys::Key;
-use crate::answers::verdict_in_words;
+use crate::answers::{doubts_about, verdict_in_words};
 use crate::text::row_words::why_owed;
 
 /// What has become of a row.
@@ -104,6 +104,9 @@ pub struct ListedRow {
     pub write_off: Option<WriteOff>,
     /// All that in a few words, such as `refused (RJCT), written off`.
     pub status: String,
+    /// What speaks against the outcome, such as `also accepted`. The status ends with these.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub doubts: Vec<String>,
     pub code: String,
     /// Empty unless the code is a known one.
     pub meaning: String,
@@ -144,6 +147,7 @@ impl ListedRow {
             why_owed: None,
             write_off: row.write_off.clone(),
             status,
+            doubts: doubts_about(row).map(str::to_owned).collect(),
             reason: without_code(row.reason.as_deref().unwrap_or_default(), row.reason_code.as_ref()).to_owned(),
             code,
             meaning,
@@ -211,6 +215,7 @@ impl ListedRow {
         for text in [&mut self.name, &mut self.currency, &mut self.code, &mut self.meaning, &mut self.reason] {
             text.clear();
         }
+        self.doubts.clear();
         self.outcome.in_words().clone_into(&mut self.status);
     }
 }

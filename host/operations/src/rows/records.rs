@@ -132,8 +132,9 @@ pub async fn confirm(
         said += " With `send = \"changes\"`, every row that the query returns is sent once more, so that the \
              partner has its current values.";
     }
-    let next =
-        records::wait_of(pool, destination).await?.map_or("The ledger is no longer blocking jobs.", RowsWait::sentence);
+    let next = records::wait_of(pool, destination)
+        .await?
+        .map_or_else(|| "The ledger is no longer blocking jobs.".to_owned(), RowsWait::sentence);
     Ok(wait.map(|_| format!("{said} {next}")))
 }
 

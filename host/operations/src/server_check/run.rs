@@ -11,13 +11,15 @@ use waybill_remote::{
     self as remote, Finding, FindingInputs, FindingStatus, ScratchNames, ServerFacts, ServerVisibility, SessionLimits,
     contradictions, findings,
 };
-use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::names::{NamePattern, Parts};
 use waybill_rules::job::read_back;
+use waybill_rules::stored_text;
 use waybill_store::{self as store, CheckedServer, DestinationState, FinishedCheck, Pool, ServerFindings};
 
 use super::{answers, queries};
-use crate::actions::command_line::resume;
+use crate::actions::action::Action;
+use crate::actions::command_line::command_with;
+use crate::actions::names::Names;
 use crate::error::{OperationError, RefusalKind};
 
 /// How long a database may take to prepare a query.
@@ -45,6 +47,8 @@ pub struct CheckReport {
     /// The command that resumes the destination, if it needs attention or is unreachable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
+    #[serde(skip)]
+    pub names: Names,
     /// None if everything agrees.
     #[serde(skip)]
     pub refusal: Option<RefusalKind>,
@@ -80,6 +84,9 @@ pub async fn check(
     let folder = if let Reached::Proven { answers, .. } = &reached { answers.clone() } else { Vec::new() };
     let mut report =
         report(destination, manifest, reached, queries::findings(described, destination.version()), recorded, state);
+    report.names = Names::read(pool, destination.tenant, Some(destination.id)).await?;
+    let resume = Action::ResumeDestination { tenant: destination.tenant, destination: destination.id };
+    report.next = report.state.as_ref().and_then(waits).map(|_| command_with(&resume, &report.names));
     // After a refused login, both keys have been tried already.
     if report.server.is_some() {
         report.findings.extend(super::keys::next_login_key(destination).await);
@@ -253,10 +260,6 @@ fn report(
         None => ("Agrees", None),
     };
     let partner = manifest.partner.clone();
-    let next = state
-        .as_ref()
-        .filter(|state| waits(state).is_some())
-        .map(|state| resume(DestinationId(state.id), TenantId(state.tenant)));
     CheckReport {
         destination: destination.id,
         partner,
@@ -267,7 +270,8 @@ fn report(
         problem,
         findings,
         queries,
-        next,
+        next: None,
+        names: Names::default(),
         refusal,
         state,
     }
@@ -275,11 +279,11 @@ fn report(
 
 /// A finding for a delivery that vanished when it was read back. Scratch files cannot show what a server does only to final names.
 fn vanished_delivery(state: &DestinationState, manifest: &Manifest) -> Option<Finding> {
-    let attention = state.attention.as_ref().filter(|attention| attention.why.starts_with(read_back::VANISHED))?;
+    let attention = state.attention.as_ref().filter(|attention| attention.why.starts_with(stored_text::VANISHED))?;
     (manifest.limits.read_back_mib > 0 && !manifest.contract.collects).then(|| Finding {
         about: "read_back_mib".to_owned(),
         stands: FindingStatus::Contradicts,
-        sentence: format!("at {}, {}", crate::text::words::at(attention.since), read_back::VANISHED),
+        sentence: format!("at {}, {}", crate::text::words::at(attention.since), stored_text::VANISHED),
         next: Some(format!(
             "if the server removes a file once it is downloaded, {}; if the partner itself took the file, resume the destination",
             read_back::REMEDY

@@ -12,6 +12,7 @@ use crate::text::words::counted;
 
 pub fn in_words(report: &CheckReport, destination: &Destination, manifest: &Manifest) -> String {
     let (state, account) = (report.state.as_ref(), destination.account());
+    let own = report.names.destination_of(destination.tenant, destination.id);
     let mut lines = vec![format!("{} · {} · {account}", manifest.partner, destination.name)];
     if let Some(server) = &report.server {
         lines.push(format!("  {:11}  {}", "server", server.banner));
@@ -51,7 +52,7 @@ pub fn in_words(report: &CheckReport, destination: &Destination, manifest: &Mani
             "QueryNotAsked: the database of {} of {} could not be asked; jobs that need it return to the queue, with nothing sent. Follow the advice above, then check again: waybill partner check {} --as YOU",
             not_asked.join(" and of "),
             destination.name,
-            destination.id
+            report.names.destination_among_all(destination.id)
         ));
     }
     lines.push(String::new());
@@ -61,15 +62,13 @@ pub fn in_words(report: &CheckReport, destination: &Destination, manifest: &Mani
         lines.push(match contradictions(&report.findings).count() {
             0 if refused > 0 || !not_asked.is_empty() => "The server does not contradict the contract.".to_owned(),
             0 => format!(
-                "Agrees: the server does not contradict the contract. If the destination is disabled, run: waybill partner resume {} --tenant {} --reason WHY --as YOU",
-                destination.id, destination.tenant
+                "Agrees: the server does not contradict the contract. If the destination is disabled, run: waybill partner resume {own} --reason WHY --as YOU"
             ),
             count => format!(
                 "Contradicts: the contract promises more than the server does, on {}. Have the partner fix this, or \
-                 correct partner.toml. Then check again. To hold its jobs until then: waybill partner disable {} \
-                 --tenant {} --reason WHY --as YOU",
-                counted(count as u64, "point"),
-                destination.id, destination.tenant
+                 correct partner.toml. Then check again. To hold its jobs until then: waybill partner disable {own} \
+                 --reason WHY --as YOU",
+                counted(count as u64, "point")
             ),
         });
         if contradictions(&report.findings).next().is_none() && refused == 0 {

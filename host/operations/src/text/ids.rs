@@ -42,8 +42,3 @@ pub fn choose(typed: &str, ids: impl IntoIterator<Item = Uuid>) -> Result<Option
 pub(crate) fn begins(id: Uuid, typed: &str) -> bool {
     typed.len() >= 8 && range(typed).is_ok_and(|range| range.contains(&id))
 }
-
-/// How a finding identifies a token. The tenant that owns the token is shown the findings that have this text.
-pub(crate) fn token_label(id: Uuid) -> String {
-    format!("({:.8})", id.to_string())
-}

@@ -10,7 +10,7 @@ use crate::text::words::{bounded, counted, grouped};
 
 /// What to do about owed rows that the query no longer returns.
 pub(crate) const ADVICE_ON_MISSING_ROWS: &str = "If the partner needs the missing rows now, make the query return them \
-    again. If they were canceled or put on hold, give up with the rows owed, so that they are sent if they come back. \
+    again. If they were canceled or put on hold, give up with `--rows owed`, so that they are sent if they come back. \
     Write them off only if they must never be sent.";
 
 pub const fn why_owed(why: WhyOwed) -> &'static str {

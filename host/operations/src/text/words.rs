@@ -103,15 +103,6 @@ pub fn is_generated_key(key: &str) -> bool {
     key.len() == 32 && uuid::Uuid::try_parse(key).is_ok()
 }
 
-/// Leaves out the sentences and clauses that name a command, for places that offer a button or another command instead.
-pub fn without_commands(text: &str) -> String {
-    let kept = text.split_inclusive(". ").filter_map(|sentence| match sentence.split_once("`waybill ") {
-        None => Some(sentence.trim_end().to_owned()),
-        Some((before, _)) => before.rfind([';', ':', '(']).and_then(|end| before.get(..end)).map(stopped),
-    });
-    kept.collect::<Vec<_>>().join(" ")
-}
-
 /// The beginning of a digest.
 pub fn short(digest: &str) -> String {
     digest.chars().take(12).collect::<String>() + "…"
@@ -219,12 +210,5 @@ mod tests {
         let text = format!("Zoë has until {}.", at(new_year));
         assert_eq!(with_times_in(&text, &berlin), "Zoë has until 1 January 2027, 00:00 CET.");
         assert_eq!(day_and_time(before, &berlin, new_year), "Thursday 31 December 2026, 23:59 CET");
-    }
-
-    #[test]
-    fn what_names_a_command_is_left_out() {
-        let text =
-            "It waits; see `waybill doctor`. Approve it. `waybill partner resume NAME --new-query` does that for all.";
-        assert_eq!(without_commands(text), "It waits. Approve it.");
     }
 }

@@ -34,9 +34,11 @@ async fn worded(pool: &Pool, why: Obstacle, record: &Record) -> Result<Operation
             return Ok(partly_accepted::refusal(answered, family));
         }
         Obstacle::Purged if let Some(at) = record.purged_at() => Message::new(explain::purged::status(at)),
-        Obstacle::CannotBeRebuilt | Obstacle::NotDelivered | Obstacle::NotKept | Obstacle::RowsNotResendable => {
-            explained(format!("Nothing was created. {text}"))
-        }
+        Obstacle::CannotBeRebuilt
+        | Obstacle::NotDelivered
+        | Obstacle::NotKept
+        | Obstacle::RowsNotResendable
+        | Obstacle::CopyOutdated => not_created(why, job.into()),
         Obstacle::Barred => barred(conditions),
         Obstacle::NeedsDecision => {
             explained(format!("{} Nothing was created.", record.risk_of_replacing().unwrap_or(text)))
@@ -93,9 +95,7 @@ async fn worded(pool: &Pool, why: Obstacle, record: &Record) -> Result<Operation
             });
             explained(format!("{text}{other} Nothing was changed."))
         }
-        Obstacle::CopyOpen if let Some(id) = record.open_resend() => {
-            Message::new(format!("Nothing was created. {text}")).see(Action::Explain(JobRef { id, ..job.into() }))
-        }
+        Obstacle::CopyOpen if let Some(id) = record.open_resend() => not_created(why, JobRef { id, ..job.into() }),
         Obstacle::ReadDifferently if let Some(advice) = record.standing().and_then(advice_on_differences) => {
             Message::new(format!("{NOT_MARKED} {advice}"))
         }
@@ -121,6 +121,11 @@ async fn worded(pool: &Pool, why: Obstacle, record: &Record) -> Result<Operation
         _ => return Ok(wording::refusal(why, &Box::pin(Story::read(pool, job.into())).await?)),
     };
     Ok(wording::refused(why, message))
+}
+
+/// `about` is the job that explains more.
+pub(crate) fn not_created(why: Obstacle, about: JobRef) -> Message {
+    Message::new("Nothing was created. ").and(wording::obstacle_with_remedy(why)).see(Action::Explain(about))
 }
 
 fn repeats_accepted_rows(job: &Job, standing: &Standing) -> Message {

@@ -2,6 +2,7 @@
 
 use waybill_rules::verbs::{Effect, Obstacle, Plan, Rows, Step};
 
+use crate::actions::action::Input;
 use crate::actions::message::Message;
 use crate::answers::standing::AFTER_A_LOSS;
 use crate::error::{OperationError, RefusalKind};
@@ -117,7 +118,10 @@ fn step(plan: &Plan, step: &Step) -> String {
                 "The {refused} will go into the next file with current values. A row that the query no longer selects cannot be sent, and will need attention."
             )
         }
-        Effect::SendCopy => format!("The partner gets another copy{with}."),
+        Effect::SendCopy => {
+            let name = plan.name_of_copy.as_ref().map_or_default(|name| format!(" as {}", quoted(name, 200)));
+            format!("The partner gets another copy{name}{with}.")
+        }
         Effect::SendRowsAgain => format!(
             "The file's {all} will go into the next file with today's values, which may differ from those that were \
              sent. A row that the query no longer selects cannot be sent, and will need attention. If the partner has \
@@ -169,10 +173,8 @@ pub const fn obstacle(why: Obstacle) -> &'static str {
             "The partner is retired, so no more files can be sent. Resume the partner, or resolve this with them \
              directly and give up the delivery."
         }
-        Obstacle::OutcomeUnknown => "The partner may have this file. Settle its outcome first.",
-        Obstacle::UnknownAndBlocking => {
-            "The partner may have this file. Settle its outcome first. To unblock later jobs without settling it, \
-             add --anyway. This file can then never be sent again."
+        Obstacle::OutcomeUnknown | Obstacle::UnknownAndBlocking => {
+            "The partner may have this file. Settle its outcome first."
         }
         Obstacle::Delivered => "The file is recorded as delivered, and has no refused rows that need a decision.",
         Obstacle::UnderWay => "The delivery is still in progress.",
@@ -187,11 +189,9 @@ pub const fn obstacle(why: Obstacle) -> &'static str {
             "The partner also refused rows in other files of this set. Retry those files first, or give up the \
              whole set."
         }
-        Obstacle::RowsUndecided => "Choose what happens to the rows: set --rows to owed, written-off or held.",
+        Obstacle::RowsUndecided => "Choose what happens to the rows.",
         Obstacle::AlreadyRecorded => "That outcome is already recorded.",
-        Obstacle::OppositeRecorded => {
-            "The opposite outcome is recorded. Review the evidence, and add --anyway if the recorded outcome is wrong."
-        }
+        Obstacle::OppositeRecorded => "The opposite outcome is recorded.",
         Obstacle::RecoveryMode => {
             "The job is blocked by recovery mode after a restore or failover, and its file may have been delivered."
         }
@@ -220,11 +220,7 @@ pub const fn obstacle(why: Obstacle) -> &'static str {
              received another way with `waybill row skip --keys`, then give up the job with its other rows owed."
         }
         Obstacle::RowsInLaterFile => "These rows are now in a later file. To put them on hold, give up that file.",
-        Obstacle::RowsRetried => {
-            "Some rows were retried, or wait for a later file for another reason. To write those off too, review the \
-             plan with --dry-run, and pass its code to --confirm. To have them sent, name the other rows with --only \
-             or --keys, or repeat this after their delivery."
-        }
+        Obstacle::RowsRetried => "Some rows were retried, or wait for a later file for another reason.",
         Obstacle::Purged => "The job's history was purged, so its outcome is final.",
         Obstacle::PartlyAccepted => "The partner has accepted a part of this file, so it must not be sent again.",
         Obstacle::CannotBeRebuilt => {
@@ -262,6 +258,10 @@ pub const fn obstacle(why: Obstacle) -> &'static str {
         Obstacle::OtherCopy => {
             "The partner has not refused another copy of this file, so they could get its rows twice."
         }
+        Obstacle::CopyOutdated => {
+            "This file cannot be resent, because a newer version of one of its rows has been sent since. To send the \
+             current versions of its rows, use `waybill row resend`."
+        }
         Obstacle::CopyOpen => "An earlier resend of this file is not settled yet.",
         Obstacle::LossNotAccepted => {
             "The job is blocked by recovery mode. If the partner does not have its file, unblock it:"
@@ -278,15 +278,38 @@ pub const fn obstacle(why: Obstacle) -> &'static str {
             "Only a file that is recorded as delivered can be sent again. Retry a file that did not arrive, and settle \
              an unknown outcome first."
         }
-        Obstacle::NotKept => {
-            "The file is not stored, so it cannot be resent. If each row is sent only once, add `--build-anew`, which \
-             sends the file's rows with today's values. Otherwise create a new job. To keep future files, set \
-             `keep_files` under [destination.rules]."
-        }
+        Obstacle::NotKept => "The file is not stored, so it cannot be resent.",
         Obstacle::RowsNotResendable => {
             "Rows can be resent only for a whole file or set that the partner has not refused, and whose rows still \
              count as sent by it."
         }
+    }
+}
+
+/// The obstacle, and the input that overcomes it if there is one.
+pub fn obstacle_with_remedy(why: Obstacle) -> Message {
+    let message = Message::new(obstacle(why));
+    match why {
+        Obstacle::UnknownAndBlocking => (message.text(" To unblock later jobs without settling it, add "))
+            .input(Input::Anyway)
+            .text(". This file can then never be sent again."),
+        Obstacle::RowsUndecided => message.text(" Set ").input(Input::Rows).text(" to owed, written-off or held."),
+        Obstacle::OppositeRecorded => message
+            .text(" Review the evidence, and add ")
+            .input(Input::Anyway)
+            .text(" if the recorded outcome is wrong."),
+        Obstacle::RowsRetried => (message.text(" To write those off too, review the plan with "))
+            .input(Input::DryRun)
+            .text(", and pass its code to ")
+            .input(Input::PlanCode)
+            .text(". To have them sent, name the other rows with ")
+            .input(Input::Keys)
+            .text(", or repeat this after their delivery."),
+        Obstacle::NotKept => message.text(" If each row is sent only once, add ").input(Input::BuildAnew).text(
+            ", which sends the file's rows with today's values. Otherwise create a new job. To keep future files, set \
+             `keep_files` under [destination.rules].",
+        ),
+        _ => message,
     }
 }
 
@@ -334,6 +357,7 @@ pub fn refused(why: Obstacle, message: Message) -> OperationError {
         Obstacle::NeverPublished => "NeverPublished",
         Obstacle::AlreadyCorrected => "AlreadyCorrected",
         Obstacle::CopyOpen => "ResendOpen",
+        Obstacle::CopyOutdated => "Outdated",
         Obstacle::NoAttempt => "NoAttempt",
         Obstacle::NotDelivered => "NotDelivered",
         Obstacle::NotKept => "NotKept",
@@ -347,6 +371,6 @@ pub(super) fn refusal(why: Obstacle, story: &Story) -> OperationError {
         && story.answer.as_ref().is_none_or(|answer| !answer.kind.is_against())
         && story.standing.as_ref().is_none_or(|one| one.refused_rows == 0);
     let again = if why == Obstacle::Delivered && is_whole { " `waybill job resend` sends it once more." } else { "" };
-    let text = format!("Nothing was changed. {}{again}\n\n{}", obstacle(why), story.in_short().trim_end());
-    refused(why, Message::new(text)).with("job", story.job.clone())
+    let message = Message::new("Nothing was changed. ").and(obstacle_with_remedy(why)).text(again);
+    refused(why, message.with_explanation(story.in_short().trim_end())).with("job", story.job.clone())
 }

@@ -7,13 +7,11 @@
 use super::contract::Contract;
 use super::evidence::{Evidence, PublishForm};
 use super::facts::{Found, Listing};
+use crate::stored_text::VANISHED;
 
 /// The value of [`Listing::hashed_by`], without a checksum, if the file was read and the next observation did not show
 /// it.
 pub const NOT_SEEN_AFTER_READ: &str = super::evidence_codes::NOT_SEEN_AFTER_READ.text;
-
-/// Begins the reason for which a destination needs attention after such a file.
-pub const VANISHED: &str = "a file vanished when Waybill read it back";
 
 /// The setting to use for a server that removes files once they are read.
 pub const REMEDY: &str =

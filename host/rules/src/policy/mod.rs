@@ -23,6 +23,6 @@ pub use decide::{ClaimObstacles, decide, waits};
 pub use delay::{growing_delay, with_jitter};
 pub use evaluate::{Clock, Decision, DestinationFacts, Load, Pause, PolicyInput, Rejection, State, evaluate, is_probe};
 pub use files::FileTerms;
-pub use name_wait::{NameWait, UntakenFile};
+pub use name_wait::{JobAhead, NameWait, UntakenFile};
 pub use rules::{DestinationRules, Rate, RulesError, Serial, TimeOfDay, Weekday, Window};
 pub use wait::{EndedBy, WaitReason};

@@ -193,8 +193,23 @@ impl WaitReason {
         }
     }
 
-    /// `name` is that of the job's destination.
+    /// The cause, and the commands that help. `name` is that of the job's destination.
     pub fn sentence(&self, name: &str) -> String {
+        let hint = match self {
+            Self::Rows(wait) => wait.hint(),
+            Self::Unprotected { .. } => "See `waybill doctor` to find out which bundle is outdated or refused.",
+            Self::SerialHeld => "See `waybill partner serial --help`.",
+            Self::Sessions { is_reduced: true, .. } => &format!(
+                "To end that sooner, set `sessions` and `rate` to what the server allows, and run `waybill partner \
+                 resume {name}`."
+            ),
+            Self::BrokerAway => "See `waybill doctor`.",
+            _ => return self.cause(name),
+        };
+        format!("{} {hint}", self.cause(name))
+    }
+
+    pub fn cause(&self, name: &str) -> String {
         match self {
             Self::Held => "The job is paused, because Waybill is in recovery mode after a database restore or \
                 failover."
@@ -204,7 +219,7 @@ impl WaitReason {
             Self::Disabled => format!("The destination {name} is disabled by its operator."),
             Self::NotServed => format!("This host does not serve the destination {name}."),
             Self::NeedsAttention { why } => format!("The destination {name} needs attention: {why}"),
-            Self::Rows(wait) => wait.sentence().to_owned(),
+            Self::Rows(wait) => wait.cause().to_owned(),
             Self::SmallExport { why } => format!("{why} The job is waiting for someone to approve or cancel it."),
             Self::Approval { sentence } | Self::Pieces { sentence, .. } | Self::NameTaken { sentence, .. } => {
                 sentence.clone()
@@ -225,16 +240,14 @@ impl WaitReason {
                 "The job is waiting for a host with the current bundle of {name}. The running hosts have a version \
                  that would record rows differently."
             ),
-            Self::Unprotected { missing } => format!(
-                "The files of {name} need {}, which no running host provides. See `waybill doctor` to find out which \
-                 bundle is outdated or refused.",
-                missing.join(" and ")
-            ),
+            Self::Unprotected { missing } => {
+                format!("The files of {name} need {}, which no running host provides.", missing.join(" and "))
+            }
             Self::InOrder { ahead: JobAhead { job, delivery_key, status }, .. } => {
                 format!("The job is waiting for the previous job, {job} (key {delivery_key}), which is {status}.")
             }
             Self::SerialHeld => "The database was restored, so someone must confirm the last serial number that was \
-                used. See `waybill partner serial --help`."
+                used."
                 .to_owned(),
             Self::Unreachable { .. } => format!(
                 "The server of the destination {name}, or the database of one of its queries, could not be reached \
@@ -258,12 +271,9 @@ impl WaitReason {
             ),
             Self::Sessions { is_reduced: true, .. } => format!(
                 "The server of {name} has refused a further session or asked Waybill to wait, so it gets one job at a \
-                 time for now. To end that sooner, set `sessions` and `rate` to what the server allows, and run \
-                 `waybill partner resume {name}`."
+                 time for now."
             ),
-            Self::BrokerAway => {
-                "The job is waiting for the broker, which no host can reach; see `waybill doctor`.".to_owned()
-            }
+            Self::BrokerAway => "The job is waiting for the broker, which no host can reach.".to_owned(),
         }
     }
 }

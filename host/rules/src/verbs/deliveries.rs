@@ -129,6 +129,8 @@ pub struct Copying {
     pub is_stored: bool,
     /// The copy is one of a whole set, and a file of that set is not delivered.
     pub is_set_incomplete: bool,
+    /// A newer version of one of its rows has been sent since.
+    pub is_outdated: bool,
     /// An earlier copy may still be sent, or may have arrived.
     pub has_open_copy: bool,
     pub earlier_copies: u64,
@@ -147,6 +149,7 @@ pub fn copy(delivery: &Delivery, facts: Copying) -> Result<Plan, Obstacle> {
             Obstacle::NotDelivered,
         ),
         (!facts.is_of_other_job && !facts.is_stored, Obstacle::NotKept),
+        (facts.is_outdated, Obstacle::CopyOutdated),
         (facts.has_open_copy, Obstacle::CopyOpen),
         (delivery.is_retired, Obstacle::Retired),
     ];

@@ -36,6 +36,9 @@ pub struct Plan {
     pub unconfirmed: Rows,
     /// How many further copies of the file were sent or requested before.
     pub earlier_copies: u64,
+    /// The name under which a copy is sent, if the person has chosen one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name_of_copy: Option<String>,
     /// How many waiting jobs could go on.
     pub unblocked_jobs: u64,
     /// Rows would wait for the next file, and no schedule is going to create one.
@@ -158,6 +161,8 @@ pub enum Obstacle {
     CopyRepeatsDecidedRows,
     NotDelivered,
     NotKept,
+    /// A newer version of one of the file's rows has been sent since.
+    CopyOutdated,
     RowsNotResendable,
 }
 

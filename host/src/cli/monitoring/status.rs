@@ -8,11 +8,13 @@ use waybill_api::requests::access::WhoAmI;
 use waybill_api::requests::fields::Limit;
 use waybill_api::requests::installation::ListTenants;
 use waybill_api::requests::owed::{ShowAttention, ShowDay, ShowDayByTenant, ShowLastDays};
+use waybill_operations::actions::names::Names;
 use waybill_operations::owed::attention::Attention;
 use waybill_operations::owed::day::{Day, TenantDay};
 use waybill_operations::owed::inbox::{self, About, Item};
 use waybill_operations::owed::last_days::LastDays;
 use waybill_operations::owed::states::{Badge, FileState, Verdict, reason};
+use waybill_operations::tenants;
 use waybill_operations::text::titles;
 use waybill_operations::text::words::with_times_in;
 use waybill_rules::access::AccessRole;
@@ -73,7 +75,8 @@ struct DayOfTenant {
 
 /// What the text must take into account about its reader.
 #[derive(Clone, Copy)]
-struct Audience {
+struct Audience<'a> {
+    tenants: &'a [waybill_api::requests::installation::Tenant],
     /// They see several tenants.
     names_tenants: bool,
     /// They may run `waybill doctor`, which a tenant's token may not.
@@ -85,7 +88,7 @@ impl Status {
         let mut session = backend.open(Role::Reader, &self.tenant, None).await?;
         let all = session.call(ListTenants {}).await?;
         let sees_installation = session.call(WhoAmI {}).await?.grants.allow(AccessRole::Reader, None);
-        let audience = Audience { names_tenants: all.len() > 1, sees_installation };
+        let audience = Audience { tenants: &all, names_tenants: all.len() > 1, sees_installation };
         let is_named = |typed: &str, id: Uuid, names: &[String]| {
             id.to_string().eq_ignore_ascii_case(typed) || names.iter().any(|name| name.eq_ignore_ascii_case(typed))
         };
@@ -146,7 +149,7 @@ impl Status {
 }
 
 impl Report {
-    fn in_words(&self, zone: &Zone, audience: Audience, most_items: usize) -> String {
+    fn in_words(&self, zone: &Zone, audience: Audience<'_>, most_items: usize) -> String {
         let now = waybill_telemetry::wall_clock();
         let mut paragraphs =
             vec![needs_in_words(&inbox::items(&self.attention, zone, now), zone, audience, most_items)];
@@ -212,7 +215,7 @@ fn row(file: &DueFile, date: &str, zone: &Zone, Timestamp(now): Timestamp) -> [S
     [clock(file.due_at), title, file.label().unwrap_or_default(), state]
 }
 
-fn needs_in_words(items: &[Item<'_>], zone: &Zone, audience: Audience, most: usize) -> String {
+fn needs_in_words(items: &[Item<'_>], zone: &Zone, audience: Audience<'_>, most: usize) -> String {
     let mut lines = vec![if items.is_empty() { "Nothing needs attention." } else { "Needs attention:" }.to_owned()];
     for item in items.iter().take(most) {
         lines.push(
@@ -227,12 +230,23 @@ fn needs_in_words(items: &[Item<'_>], zone: &Zone, audience: Audience, most: usi
     lines.join("\n")
 }
 
-fn next_command(about: About<'_>, audience: Audience) -> String {
-    let tenant = about.place().filter(|_| audience.names_tenants).map_or_default(|(id, _)| format!(" --tenant {id}"));
+impl Audience<'_> {
+    fn names(self, tenant: Uuid, destination: (Uuid, &str)) -> Names {
+        let all: Vec<_> =
+            self.tenants.iter().map(|one| tenants::Tenant { id: one.tenant, names: one.names.clone() }).collect();
+        Names::new(self.names_tenants.then(|| tenants::unique_name(&all, tenant)).as_deref(), Some(destination))
+    }
+}
+
+fn next_command(about: About<'_>, audience: Audience<'_>) -> String {
+    let (tenant, destination) = about.place().zip(about.destination_name()).map_or_default(|((tenant, id), name)| {
+        let names = audience.names(tenant, (id, name));
+        (names.tenant_option(tenant), names.destination(id))
+    });
     match (about.job(), about) {
         (Some(job), _) => format!("waybill job explain {job}"),
         (None, About::Concern(concern)) if !audience.sees_installation => concern.answer.as_ref().map_or_else(
-            || format!("waybill partner show {}{tenant}", concern.destination),
+            || format!("waybill partner show {destination}{tenant}"),
             |answer| format!("waybill answer show {answer}{tenant}"),
         ),
         (None, About::Hosts | About::Check(_)) if !audience.sees_installation => {
@@ -240,9 +254,8 @@ fn next_command(about: About<'_>, audience: Audience) -> String {
         }
         (None, About::Hosts) => "waybill serve".to_owned(),
         (None, About::File(missing)) => format!(
-            "To send it late: waybill job create{tenant} --destination {} --deadline '{}' --as YOU\n    \
+            "To send it late: waybill job create{tenant} --destination {destination} --deadline '{}' --as YOU\n    \
              If it will not come: waybill job give-up {}{tenant} --reason WHY --as YOU",
-            missing.destination,
             missing.due_at.unwrap_or(missing.since),
             missing.id
         ),

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::ids::{AttemptId, DestinationId, JobId};
 use waybill_rules::job::facts::Sha256;
-use waybill_rules::keeping::KeepingRules;
+use waybill_rules::keeping::{ApprovalCause, KeepingRules};
 
 use super::outcome::outcome;
 use crate::database::error::StoreError;
@@ -22,6 +22,7 @@ pub struct StoredFile {
     pub part: Option<u32>,
     pub row_count: Option<u64>,
     pub is_encrypted: bool,
+    pub approval_causes: Vec<ApprovalCause>,
 }
 
 /// The files of one attempt, in the order in which they are sent.

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::Context as _;
 use uuid::Uuid;
-use waybill_tests::in_process_host::{DESTINATION, TENANT, plugins};
+use waybill_tests::in_process_host::{DESTINATION, plugins};
 use waybill_tests::{InProcessHost, Plan, Sshd, wait};
 
 use super::partners::waybill;
@@ -151,9 +151,10 @@ async fn plg_01_a_long_reason_is_shortened_in_the_list_and_complete_in_partner_s
     let server = Sshd::start().await?;
     let host = InProcessHost::openssh(&server, Plan::default()).await?;
     let command = "waybill partner resume acme";
-    let stored = format!("waybill partner resume {DESTINATION} --tenant {TENANT} --as YOU");
-    let why =
-        format!("{}its end. Fix it, then run: {stored}", "the partner's server refused with status 2. ".repeat(12));
+    let why = format!(
+        "{}its end. Fix it, then resume the destination",
+        "the partner's server refused with status 2. ".repeat(12)
+    );
     sqlx::query("UPDATE destinations SET attention_since = clock_timestamp(), attention_why = $1")
         .bind(&why)
         .execute(&host.admin)
@@ -163,11 +164,11 @@ async fn plg_01_a_long_reason_is_shortened_in_the_list_and_complete_in_partner_s
     let longest = listed.said.lines().map(|line| line.chars().count()).max();
     assert!(longest.is_some_and(|longest| longest < 260), "{longest:?}: {}", listed.said);
     let shown = waybill(&host, &["partner", "show", "acme", "--full"]).await?;
-    shown.says(0, &["its end. Fix it, then run: ", command]);
+    shown.says(0, &["its end. Fix it, then resume the destination", command]);
     let times = |said: &str| said.matches("waybill partner resume").count();
     // `partner show --full` has the destination, and then its bundle.
     assert_eq!((times(&listed.said), times(&shown.said)), (1, 2), "{}\n{}", listed.said, shown.said);
-    assert!(stands(&host, "acme").await?.1.contains(&stored));
+    assert!(stands(&host, "acme").await?.1.contains(&why));
     Ok(())
 }
 

@@ -107,13 +107,18 @@ async fn refusing_one_copy_of_a_file_does_not_resend_its_rows_while_the_other_is
         anyhow::Ok(())
     };
     approve(&acme.create("a")).await?;
-    acme.ok("waybill job resend a --name second.csv --reason lost");
+    let plan = acme.ok("waybill job resend a --name second.csv --dry-run --json").json();
+    let confirmed =
+        |name: &str| format!("waybill job resend a --name {name} --reason lost --confirm {}", plan["plan_code"]);
+    acme.run(&confirmed("third.csv")).says(4, &["PlanChanged", "as third.csv"]);
+    acme.ok(&confirmed("second.csv"));
     acme.run("waybill job resend a --name third.csv --dry-run").says(4, &["ResendOpen"]);
     acme.until("waybill job preview a/resend-1", "second copy").await?.omits(&["in line with"]);
     let refusal = format!("{} waybill job give-up a/resend-1 --dry-run", approver.environment());
     acme.run(&refusal).says(0, &["--confirm"]).omits(&["On hold", "interrupted"]);
 
     approve("a/resend-1").await?;
+    acme.run(&confirmed("second.csv")).says(4, &["PlanChanged", "already has 1 resend"]);
     acme.server.put("/a.csv.ack", "NO a")?;
     acme.until("waybill job explain a", "Send none").await?.omits(&["job retry"]);
     acme.run("waybill job retry a --reason fixed").says(4, &["AlreadyDelivered"]);

@@ -51,7 +51,7 @@ async fn row_03_rows_that_the_query_no_longer_returns_stay_owed_until_they_arriv
     sql(&acme, "UPDATE source.payments SET amount = 0 WHERE id = 2");
     assert_eq!(next_file(&acme, "b").await?, [1]);
     acme.run("waybill job explain a").says(0, &["1 row is owed (no longer returned", "job give-up a"]);
-    acme.run("waybill row find 2").says(0, &["with the rows owed"]).omits(&["--only"]);
+    acme.run("waybill row find 2").says(0, &["--rows owed"]).omits(&["--only"]);
     acme.run("waybill job give-up a --rows written-off --reason withdrawn").says(0, &["later files: 1 row"]);
 
     acme.ok("waybill row resend acme 1 --reason bounced");

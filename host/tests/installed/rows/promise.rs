@@ -115,6 +115,8 @@ async fn row_02_an_older_version_is_not_sent_again_and_a_bad_key_fails_the_build
     sql(&acme, "UPDATE source.payments SET amount = 11 WHERE id = 2");
     assert_eq!(next_file(&acme, "b").await?, [2]);
     acme.run("waybill job resend a --name again.csv --reason lost").refuses(4, "Outdated");
+    acme.run("waybill job resend a --name again.csv --dry-run").refuses(4, "Outdated");
+    acme.ok("waybill job explain a --full").omits(&["waybill job resend"]);
     acme.ok("waybill job resend b --name again.csv --reason lost --wait");
 
     // Both rows with the duplicate key would be filtered out as already sent, but the build must still fail. The rows before
@@ -201,7 +203,7 @@ async fn giving_up_a_set_makes_the_rows_of_its_unsent_parts_owed_again() -> anyh
     acme.delivered("c").await?;
     assert_eq!([ids(&acme, "b-1"), ids(&acme, "c-1")], [vec![0, 3], vec![7]]);
 
-    acme.run("waybill job give-up b --rows owed --reason blocked").says(0, &["b-1.csv", "with all its rows owed"]);
+    acme.run("waybill job give-up b --rows owed --reason blocked").says(0, &["b-1.csv", "--rows all-owed"]);
     acme.delivered("d").await?;
     assert_eq!([ids(&acme, "d-1"), ids(&acme, "d-2")], [vec![4, 5], vec![6]]);
     acme.run("waybill row resend --job b --reason discarded").says(0, &["Marked 2 rows"]);

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::actions::action::Action;
-use crate::actions::command_line::{self, Names};
+use crate::actions::command_line;
 use crate::explain::Record;
 use crate::text::ids;
 
@@ -14,19 +14,11 @@ pub(super) fn with_names(record: &Record, action: &Action) -> String {
     if let Action::Reconcile { attempt, .. } | Action::Correct { attempt, .. } = &mut action {
         *attempt = None;
     }
-    let tenant_option = match &record.tenant_option {
-        Some(name) => is_one_word(name).then(|| format!(" --tenant {name}")),
-        None => Some(String::new()),
-    };
-    // A key is unique only within its tenant, and it would not say which of several jobs is meant.
-    let is_key_enough = record.family.jobs().len() == 1 && is_name(&job.delivery_key) && tenant_option.is_some();
-    let destination = record.destination.as_ref().filter(|state| is_name(&state.name));
-    let names = Names {
-        job: is_key_enough.then_some((job.id, job.delivery_key.as_str())),
-        destination: destination.map(|state| (state.id, state.name.as_str())),
-        tenant_option,
-        scope: scope_of_new_job(record),
-    };
+    let mut names = record.names();
+    // A key would not say which of several jobs is meant.
+    let is_key_enough = record.family.jobs().len() == 1 && is_name(&job.delivery_key);
+    names.job = is_key_enough.then(|| (job.id, job.delivery_key.clone()));
+    names.scope = scope_of_new_job(record);
     command_line::command_with(&action, &names)
 }
 

@@ -103,11 +103,12 @@ fn choose_by(own: &Plans<'_>, member: Option<&Plans<'_>>) -> Choice {
     if next.is_empty() {
         next.push(Step::elsewhere("No action is needed."));
     }
+    let names = own.record.names();
     Choice {
         recommended: advice.map(|step| Recommendation::new(about.record, &step)),
         dismissal: way_out.as_ref().map(|action| commands::with_names(about.record, action)),
         way_out,
-        next: next.into_iter().map(Into::into).collect(),
+        next: next.into_iter().map(|step| OfferedStep::new(step, &names)).collect(),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use waybill_rules::file_set::FileSet;
 use waybill_rules::job::status::{FailureReason, Status};
+use waybill_rules::keeping::ApprovalCause;
 use waybill_rules::verbs::{self, Obstacle};
 use waybill_store::ComingLook;
 
@@ -9,7 +10,7 @@ use super::plans::Plans;
 use crate::actions::action::{Action, JobRef, Outcome};
 use crate::explain::partner_side::PartnerAnswer;
 use crate::explain::step::{Condition, Consequence, Step};
-use crate::explain::{DeliveryState, Record, adoption, conditions, kept_file};
+use crate::explain::{DeliveryState, Record, adoption, conditions};
 use crate::text::words::at;
 
 impl Plans<'_> {
@@ -113,7 +114,7 @@ impl Plans<'_> {
         }
         let kept = conditions.file_to_approve();
         let instruction = match kept {
-            Some(kept) if kept_file::has_earlier_content(kept) => {
+            Some(kept) if kept.waits_for(ApprovalCause::SameContent) => {
                 "Approve it only if the partner must get the same content twice."
             }
             Some(kept) if kept.needs_second_person => {
@@ -138,7 +139,7 @@ impl Plans<'_> {
         let Record { job, family, conditions, .. } = self.record;
         let see = |id, text: &str| Some(Step::new(Action::Explain(JobRef { id, ..self.job() }), text));
         if let Some(ahead) = conditions::job_before(conditions) {
-            return see(ahead, "See the job before it.");
+            return see(ahead.job, "See the job before it.");
         }
         match family.holder(family.original(job).id).filter(|retry| retry.id != job.id) {
             Some(retry) if retry.status == Status::Completed && self.record.partner.answer.is_none() => {

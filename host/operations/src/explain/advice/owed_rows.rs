@@ -121,7 +121,7 @@ impl Plans<'_> {
             Some(_) if has_purged_rows => self.advise_giving_up(
                 "If the partner still needs the missing rows, give those rows a recent timestamp in your database. Do \
                  not extend the query's lookback: older rows were purged from the ledger and would be sent twice. If \
-                 they were canceled or put on hold, give up with the rows owed, so that they are sent if they come back.",
+                 they were canceled or put on hold, give up with `--rows owed`, so that they are sent if they come back.",
             ),
             Some(_) => self.advise_giving_up(ADVICE_ON_MISSING_ROWS),
             None => self.advise_giving_up(

@@ -94,7 +94,7 @@ fn fate(record: &Record, rows: &RowsOfJob) -> Option<String> {
     if rows.has_unconfirmed_rows && rows.fate == FateOfRows::Returned {
         return Some(
             "The rows in the delivered files of this set are unconfirmed, and are not sent again. If the partner \
-             discards an incomplete set, give it up with all its rows owed."
+             discards an incomplete set, give it up with `--rows all-owed`."
                 .to_owned(),
         );
     }

@@ -74,7 +74,7 @@ fn write_steps(page: &mut String, job: &Job, partner: &PartnerSide) {
         disabled_by: None,
         is_retired: false,
         waits: Vec::new(),
-        ruled: None,
+        rule: None,
         conditions: serde_json::from_str(r#"{ "now": "1970-01-01T00:00:00Z" }"#).unwrap(),
         unrefused_copy: None,
         changed_query: None,
@@ -171,7 +171,7 @@ fn can_08_every_state_has_the_sentences_and_steps_of_the_golden_page() {
         writeln!(
             page,
             "{name}\n  status: {}",
-            status(&job, Some("BECAUSE."), &QueueReason::default(), &PartnerSide::default())
+            status(&job, Some("BECAUSE."), None, &QueueReason::default(), &PartnerSide::default())
         )
         .unwrap();
         for beside in BESIDE {
@@ -198,7 +198,8 @@ fn can_08_every_state_has_the_sentences_and_steps_of_the_golden_page() {
         ] {
             let partner = answer(&job, kind);
             writeln!(page, "{name}, the partner {}", kind.verb()).unwrap();
-            writeln!(page, "  status: {}", status(&job, Some("BECAUSE."), &QueueReason::default(), &partner)).unwrap();
+            writeln!(page, "  status: {}", status(&job, Some("BECAUSE."), None, &QueueReason::default(), &partner))
+                .unwrap();
             writeln!(page, "  partner: \"{}\"", to_the_partner(&job, key(Beside::Nothing, 1), &partner)).unwrap();
             write_steps(&mut page, &job, &partner);
         }
@@ -208,7 +209,8 @@ fn can_08_every_state_has_the_sentences_and_steps_of_the_golden_page() {
         let partner =
             PartnerSide { answer, triggers: Some(Unconfirmed::refused("FILE.done")), ..PartnerSide::default() };
         writeln!(page, "OutcomeUnknown, authorized, publish intended, without its trigger{said}").unwrap();
-        writeln!(page, "  status: {}", status(&open, Some("BECAUSE."), &QueueReason::default(), &partner)).unwrap();
+        writeln!(page, "  status: {}", status(&open, Some("BECAUSE."), None, &QueueReason::default(), &partner))
+            .unwrap();
         writeln!(page, "  partner: \"{}\"", to_the_partner(&open, key(Beside::Nothing, 1), &partner)).unwrap();
         write_steps(&mut page, &open, &partner);
     }
@@ -225,7 +227,7 @@ fn can_08_every_state_has_the_sentences_and_steps_of_the_golden_page() {
 fn can_08_no_sentence_says_more_than_is_known() {
     for (job, name) in states() {
         let partner = to_the_partner(&job, key(Beside::Nothing, 1), &PartnerSide::default());
-        let both = format!("{} {partner}", status(&job, None, &QueueReason::default(), &PartnerSide::default()));
+        let both = format!("{} {partner}", status(&job, None, None, &QueueReason::default(), &PartnerSide::default()));
         let left = job.delivery_authorized_at.is_some();
         if left {
             assert!(!both.contains("canceled"), "{name}: {both}");
@@ -248,7 +250,7 @@ fn can_08_no_sentence_says_more_than_is_known() {
 fn can_08_what_the_partner_says_against_the_recorded_outcome_comes_first() {
     let completed = job(Status::Completed, None, true, true);
     let partner = answer(&completed, AnswerKind::Refused);
-    let said = status(&completed, Some("The checksum is the same."), &QueueReason::default(), &partner);
+    let said = status(&completed, Some("The checksum is the same."), None, &QueueReason::default(), &partner);
     assert!(
         said.starts_with(
             "The partner refused it (answer ANSWER, seen 1970-01-01 00:00:00Z), which contradicts the recorded outcome. "
@@ -261,6 +263,7 @@ fn can_08_what_the_partner_says_against_the_recorded_outcome_comes_first() {
     let said = status(
         &unknown,
         Some("Name and size are not enough."),
+        None,
         &QueueReason::default(),
         &answer(&unknown, AnswerKind::Refused),
     );

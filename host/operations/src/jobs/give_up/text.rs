@@ -219,7 +219,7 @@ fn delivered_part(facts: &Delivery, resends_rows: bool) -> String {
     } else {
         format!(
             "{files} Unconfirmed, and not sent again: {rows} in that part. If the partner discards an incomplete \
-             set, give it up with all its rows owed, which sends these rows too."
+             set, give it up with `--rows all-owed`, which sends these rows too."
         )
     }
 }
