@@ -28,7 +28,7 @@ CREATE TABLE accepted_losses (
     timeline bigint NOT NULL,
     -- If true, later failovers of the same system are accepted in advance. Together with fences_intact, this declares
     -- that failovers lose nothing, as with a synchronous standby.
-    standing boolean DEFAULT false NOT NULL,
+    in_advance boolean DEFAULT false NOT NULL,
     -- If true, no publish fence was lost, so a missing fence again proves that nothing was published. An acceptance for
     -- all jobs does not prove that for a job whose fence an earlier restore or failover may have lost.
     fences_intact boolean NOT NULL,
@@ -38,38 +38,16 @@ CREATE TABLE accepted_losses (
     accepted_by text NOT NULL,
     -- When.
     recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    CONSTRAINT ck_accepted_losses_standing CHECK (((NOT standing) OR (job_id IS NULL))),
+    CONSTRAINT ck_accepted_losses_in_advance CHECK (((NOT in_advance) OR (job_id IS NULL))),
     CONSTRAINT ck_accepted_losses_words CHECK (((statement <> ''::text) AND (accepted_by <> ''::text)))
 );
 ALTER TABLE accepted_losses ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE accepted_losses ADD CONSTRAINT accepted_losses_pkey PRIMARY KEY (id);
 ALTER TABLE accepted_losses ADD CONSTRAINT accepted_losses_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
-GRANT INSERT (job_id, system, timeline, standing, fences_intact, statement, accepted_by) ON accepted_losses TO
+GRANT INSERT (job_id, system, timeline, in_advance, fences_intact, statement, accepted_by) ON accepted_losses TO
     waybill_corrector;
 GRANT SELECT ON accepted_losses TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
-
--- Each row is a finding of `waybill doctor` that a person has snoozed. For a time, it raises no alert and sends no
--- notification.
-CREATE TABLE acknowledged_findings (
-    -- The check.
-    check_name text NOT NULL,
-    -- As in findings.
-    subject text NOT NULL,
-    -- When the finding counts again.
-    until timestamp with time zone NOT NULL,
-    -- The person.
-    acknowledged_by text NOT NULL,
-    -- That person's reason.
-    reason text NOT NULL,
-    -- The person snoozed the finding at this time.
-    acknowledged_at timestamp with time zone DEFAULT statement_timestamp() NOT NULL
-);
-ALTER TABLE acknowledged_findings ADD CONSTRAINT acknowledged_findings_pkey PRIMARY KEY (check_name, subject);
-GRANT INSERT (check_name, subject, until, acknowledged_by, reason, acknowledged_at) ON acknowledged_findings TO
-    waybill_api;
-GRANT SELECT ON acknowledged_findings TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
-GRANT UPDATE (until, acknowledged_by, reason, acknowledged_at) ON acknowledged_findings TO waybill_api;
 
 -- Files at partners that a person has declared to be ours to replace. Append-only.
 CREATE TABLE adopted_files (
@@ -560,6 +538,36 @@ GRANT INSERT (tenant_id, actor, action, target, detail, origin, outcome, request
     waybill_corrector, waybill_worker;
 GRANT SELECT ON audit TO waybill_api, waybill_corrector, waybill_reader, waybill_worker;
 
+-- Each row is a setting for automatic retry: a person's advance decision to retry a destination's unsent deliveries.
+-- Rows are only added, and a destination's newest row is its active setting.
+CREATE TABLE automatic_retries (
+    -- The number by which replacements name it.
+    id bigint NOT NULL,
+    -- Whose jobs it is about.
+    destination_id uuid NOT NULL,
+    -- A delivery is retried automatically at most this many times. 0 turns automatic retry off.
+    times integer NOT NULL,
+    -- Why, in the person's words.
+    reason text NOT NULL,
+    -- The person, in whose name the replacements are created.
+    ordered_by text NOT NULL,
+    -- It covers jobs that fail after this.
+    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- The setting was made in the database with this system identifier and known_timeline. After a restore or failover
+    -- it does not apply, because its retries may have been made already, or it may have been turned off.
+    known_system bigint DEFAULT (database_history()).system NOT NULL,
+    -- The timeline of that database.
+    known_timeline bigint DEFAULT (database_history()).timeline NOT NULL,
+    CONSTRAINT automatic_retries_ordered_by_check CHECK ((ordered_by <> ''::text)),
+    CONSTRAINT automatic_retries_reason_check CHECK ((reason <> ''::text)),
+    CONSTRAINT automatic_retries_times_check CHECK (((times >= 0) AND (times <= 10)))
+);
+ALTER TABLE automatic_retries ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE automatic_retries ADD CONSTRAINT automatic_retries_pkey PRIMARY KEY (id);
+ALTER TABLE automatic_retries ADD CONSTRAINT automatic_retries_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+GRANT INSERT (destination_id, times, reason, ordered_by) ON automatic_retries TO waybill_api;
+GRANT SELECT ON automatic_retries TO waybill_api, waybill_corrector, waybill_reader;
+
 -- The jobs whose result has still to be fetched from an API.
 CREATE TABLE awaited_results (
     -- The job.
@@ -645,14 +653,14 @@ CREATE TABLE changed_rows (
     -- The digest of the row's key.
     key uuid NOT NULL,
     -- The ledger.
-    record_id integer NOT NULL,
+    ledger_id integer NOT NULL,
     -- A hash of the new amount or time, by which a further change is noticed.
     digest bigint NOT NULL,
     -- When a balance first found that amount or time.
     found_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL
 );
 ALTER TABLE changed_rows ADD CONSTRAINT changed_rows_pkey PRIMARY KEY (key);
-CREATE INDEX ix_changed_rows_record ON changed_rows USING btree (record_id, found_at);
+CREATE INDEX ix_changed_rows_ledger ON changed_rows USING btree (ledger_id, found_at);
 
 -- Each row has a digest of what a job's builder was given. The setting same_content uses it to detect a repeated file.
 CREATE TABLE content_digests (
@@ -754,55 +762,6 @@ GRANT INSERT (tenant_id, delivery_key, original_job_id, upload_id, not_after, de
 GRANT SELECT ON deliveries TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
--- Each row is a server check, which tests a partner's server with scratch files. Inserting the row requests the check,
--- and a worker carries it out. A publish uses only a method that a check has proven for the same server.
-CREATE TABLE destination_checks (
-    -- The check's own id.
-    id uuid NOT NULL,
-    -- The destination's tenant.
-    tenant_id uuid NOT NULL,
-    -- The destination that is checked.
-    destination_id uuid NOT NULL,
-    -- The person or host that asked for it.
-    requested_by text NOT NULL,
-    -- When it was asked for.
-    requested_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    -- The worker that is doing it.
-    taken_by text,
-    -- When another worker may take it over.
-    taken_until timestamp with time zone,
-    -- When its result was recorded; null: not done yet.
-    finished_at timestamp with time zone,
-    -- Banner and extensions that the server announced.
-    server jsonb,
-    -- Digest of banner and extensions. The proof holds only for a server with the same one.
-    server_fingerprint text,
-    -- What link and rename did on scratch names, with the server's reply codes.
-    proof jsonb,
-    -- If the check proved nothing, this sentence says why, and what to fix.
-    problem text,
-    -- What the server showed of a file that we wrote, and whether it could be listed and read back. Null: nothing was
-    -- proven, or an attempt of an earlier version proved how it publishes and looked at nothing else.
-    seen jsonb,
-    -- This digest identifies the settings that were checked, and is compared with the one in destinations.digests. A
-    -- check from before this column existed has null, and is ignored.
-    checked text,
-    CONSTRAINT ck_destination_checks_looked CHECK (((checked IS NULL) OR (proof IS NULL) OR (seen IS NOT NULL))),
-    CONSTRAINT ck_destination_checks_proof CHECK (((proof IS NULL) OR ((server IS NOT NULL) AND (server_fingerprint IS NOT NULL)))),
-    CONSTRAINT ck_destination_checks_result CHECK ((((finished_at IS NULL) AND (proof IS NULL) AND (problem IS NULL)) OR ((finished_at IS NOT NULL) AND ((proof IS NULL) <> (problem IS NULL))))),
-    CONSTRAINT ck_destination_checks_seen CHECK (((seen IS NULL) OR (proof IS NOT NULL))),
-    CONSTRAINT ck_destination_checks_taken CHECK (((taken_by IS NULL) = (taken_until IS NULL)))
-);
-ALTER TABLE destination_checks ADD CONSTRAINT destination_checks_pkey PRIMARY KEY (id);
-CREATE INDEX ix_destination_checks_latest ON destination_checks USING btree (destination_id, finished_at DESC) WHERE (finished_at IS NOT NULL);
-CREATE INDEX ix_destination_checks_open ON destination_checks USING btree (requested_at) WHERE (finished_at IS NULL);
-ALTER TABLE destination_checks ADD CONSTRAINT fk_destination_checks_destination FOREIGN KEY (tenant_id, destination_id) REFERENCES destinations(tenant_id, id);
-GRANT INSERT (id, tenant_id, destination_id, requested_by) ON destination_checks TO waybill_api, waybill_worker;
-GRANT SELECT ON destination_checks TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
-    waybill_recovery, waybill_worker;
-GRANT UPDATE (taken_by, taken_until, finished_at, server, server_fingerprint, proof, problem, seen, checked) ON
-    destination_checks TO waybill_worker;
-
 -- Each row is a version of a destination's settings that a host has served. At most one version of a destination is
 -- active.
 CREATE TABLE destination_versions (
@@ -826,7 +785,7 @@ CREATE TABLE destination_versions (
     -- chosen before it.
     was_edited boolean DEFAULT false NOT NULL,
     -- The version has been the destination's active version since this time. It is null for all other versions.
-    in_force_since timestamp with time zone,
+    active_since timestamp with time zone,
     -- The parameters that every job without a finished file needs. Null if the builder may supply parameters itself.
     required_parameters text[],
     -- The required parameters that cannot be empty, because the query casts them to a type such as date.
@@ -843,7 +802,7 @@ CREATE TABLE destination_versions (
     signed_list text
 );
 ALTER TABLE destination_versions ADD CONSTRAINT destination_versions_pkey PRIMARY KEY (destination_id, digest);
-CREATE UNIQUE INDEX uq_destination_versions_in_force ON destination_versions USING btree (destination_id) WHERE (in_force_since IS NOT NULL);
+CREATE UNIQUE INDEX uq_destination_versions_active ON destination_versions USING btree (destination_id) WHERE (active_since IS NOT NULL);
 ALTER TABLE destination_versions ADD CONSTRAINT destination_versions_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
 GRANT SELECT ON destination_versions TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
@@ -885,7 +844,7 @@ CREATE TABLE destinations (
     attention_why text,
     -- While the destination is unreachable, no job tries its server before this time. The pause ends only when a job
     -- reaches the server.
-    paused_until timestamp with time zone,
+    unreachable_until timestamp with time zone,
     -- This counts the consecutive failed connections, and the pause grows with it. It is at least 1 during a pause, and
     -- otherwise 0.
     pause_failures integer DEFAULT 0 NOT NULL,
@@ -894,7 +853,7 @@ CREATE TABLE destinations (
     -- When a host last joined this row from its files.
     updated_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
     -- When the partner could not be reached last; null: it is not paused.
-    paused_at timestamp with time zone,
+    unreachable_since timestamp with time zone,
     -- How long the probing job keeps its place even without a current attempt.
     probe_until timestamp with time zone,
     -- What people type in place of tenant_id, from destinations.toml. A name that two tenants have selects neither.
@@ -905,7 +864,7 @@ CREATE TABLE destinations (
     asked_wait_until timestamp with time zone,
     CONSTRAINT ck_destinations_attention CHECK (((attention_since IS NULL) = (attention_why IS NULL))),
     CONSTRAINT ck_destinations_pause CHECK ((pause_failures >= 0)),
-    CONSTRAINT ck_destinations_paused CHECK ((num_nonnulls(paused_at, paused_until) =
+    CONSTRAINT ck_destinations_paused CHECK ((num_nonnulls(unreachable_since, unreachable_until) =
 CASE
     WHEN (pause_failures > 0) THEN 2
     ELSE 0
@@ -924,11 +883,11 @@ GRANT INSERT (id, tenant_id, name, partner, revision, manifest, contract, rules,
 GRANT SELECT ON destinations TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 GRANT UPDATE (attention_since, attention_why) ON destinations TO waybill_reconciler, waybill_recovery;
-GRANT UPDATE (enabled, attention_since, attention_why, paused_until, pause_failures, probe_job_id, paused_at,
-    probe_until, one_session_until) ON destinations TO waybill_api;
+GRANT UPDATE (enabled, attention_since, attention_why, unreachable_until, pause_failures, probe_job_id,
+    unreachable_since, probe_until, one_session_until) ON destinations TO waybill_api;
 GRANT UPDATE (name, revision, manifest, contract, rules, digests, endpoint, attention_since, attention_why,
-    paused_until, pause_failures, probe_job_id, updated_at, paused_at, probe_until, tenant_name) ON destinations TO
-    waybill_worker;
+    unreachable_until, pause_failures, probe_job_id, updated_at, unreachable_since, probe_until, tenant_name) ON
+    destinations TO waybill_worker;
 
 -- The mount on which each machine has found a destination's directory. Without that mount, the directory is
 -- unreachable.
@@ -1140,7 +1099,7 @@ CREATE TABLE export_jobs (
     -- If true, the job was recorded as delivered after a restore, although the database lacks its publish. A person can
     -- record that. A recovery from journals also does so for the files of a set that come before a restored file.
     delivery_forgotten boolean DEFAULT false NOT NULL,
-    -- An automatic retry created this replacement, under this setting in standing_orders. It is null for a person's
+    -- An automatic retry created this replacement, under this setting in automatic_retries. It is null for a person's
     -- retry. No database role can write it directly.
     standing_order_id bigint,
     -- The W3C trace context of the request that created the job; its attempts continue that trace.
@@ -1191,7 +1150,7 @@ CREATE UNIQUE INDEX uq_export_jobs_one_replacement ON export_jobs USING btree (t
 CREATE UNIQUE INDEX uq_export_jobs_original_key ON export_jobs USING btree (tenant_id, delivery_key) WHERE (replaces_job_id IS NULL);
 ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_member_of_fkey FOREIGN KEY (member_of) REFERENCES export_jobs(id);
 ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_resends_fkey FOREIGN KEY (resends) REFERENCES export_jobs(id);
-ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_standing_order_id_fkey FOREIGN KEY (standing_order_id) REFERENCES standing_orders(id);
+ALTER TABLE export_jobs ADD CONSTRAINT export_jobs_standing_order_id_fkey FOREIGN KEY (standing_order_id) REFERENCES automatic_retries(id);
 ALTER TABLE export_jobs ADD CONSTRAINT fk_export_jobs_cancellation_request FOREIGN KEY (tenant_id, cancellation_request_id) REFERENCES cancellation_requests(tenant_id, id) DEFERRABLE INITIALLY DEFERRED;
 ALTER TABLE export_jobs ADD CONSTRAINT fk_export_jobs_delivery FOREIGN KEY (tenant_id, delivery_key) REFERENCES deliveries(tenant_id, delivery_key);
 ALTER TABLE export_jobs ADD CONSTRAINT fk_export_jobs_destination FOREIGN KEY (tenant_id, destination_id) REFERENCES destinations(tenant_id, id);
@@ -1565,6 +1524,79 @@ ALTER TABLE kept_files ADD CONSTRAINT kept_files_upload_id_fkey FOREIGN KEY (upl
 GRANT SELECT ON kept_files TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
+-- Each row is a ledger, the list of a query's sent and owed rows. A destination has one for each query, and for each
+-- row key that the query has had.
+CREATE TABLE ledgers (
+    -- This identifies the ledger. Other tables call it ledger_id.
+    id integer NOT NULL,
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- The name of the query.
+    query text NOT NULL,
+    -- The columns that identify a row.
+    row_key text[] NOT NULL,
+    -- The rule is once (each row is sent once), changes (a row is sent again whenever its values change) or all (every
+    -- file has all rows).
+    send text NOT NULL,
+    -- The ledger's digests are computed with this key. Only workers and the API can read it.
+    secret bytea DEFAULT (uuid_send(gen_random_uuid()) || uuid_send(gen_random_uuid())) NOT NULL,
+    -- Since this time, the destination's active version lacks this query or row key. A retired ledger is kept, but no
+    -- build uses it. It is null while the ledger is in use.
+    retired_at timestamp with time zone,
+    -- If true, the ledger may lack rows that were sent or written off. Jobs wait until a person has confirmed it.
+    lacks_earlier_files boolean NOT NULL,
+    -- The ledger is known to be complete in the database with this system identifier and known_timeline. After a
+    -- restore or failover, jobs wait until a person or a recovery confirms it. It is 0 for a ledger whose earlier use a
+    -- restore may have lost.
+    known_system bigint NOT NULL,
+    -- Its timeline.
+    known_timeline bigint NOT NULL,
+    -- The ledger is valid only for this receiver, the account and folder that get the files. It is null until a host
+    -- has reported one.
+    receiver text,
+    -- These source databases are known to have the same rows, so the ledger is valid for each of them.
+    sources text[] DEFAULT '{}'::text[] NOT NULL,
+    -- The types of the key's columns, as far as they decide how a key is spelt.
+    key_type text,
+    -- What a person must decide before jobs go on: other_source, other_key_type, purged, takeover or first_file.
+    question text,
+    -- The new source, the new type, the digest of the new scope, the id of the earlier destination, or the number of
+    -- rows that the first build has found.
+    question_about text,
+    -- If a person's answer has set the ledger aside, as for another receiver or source, this is the name of its query.
+    former_query text,
+    -- A purge has deleted entries of rows that were found up to this time.
+    purged_until timestamp with time zone,
+    -- The scopes that a person has allowed to begin in 1970 after a purge.
+    scopes_past_purge bytea[] DEFAULT '{}'::bytea[] NOT NULL,
+    -- Before this time, the ledger may lack rows that were sent, because of a restore, a new row key or a purge. A
+    -- balance that reads further back reports unknown rows as unsure, and not merely as late. The value infinity
+    -- applies that to all times.
+    checked_since timestamp with time zone DEFAULT '-infinity'::timestamp with time zone NOT NULL,
+    -- This was the last batch when a person confirmed the ledger after a restore. It is null if that never happened.
+    restored_after bigint,
+    -- True if the last question about the destination's ledgers was answered with yes.
+    last_answer boolean,
+    -- For each column of find_by, the time since which its values are recorded.
+    searchable_since jsonb,
+    -- When an empty build, or a person's job or decision, first showed that the ledger may be used. While it is null, a
+    -- scheduled job sends no rows.
+    confirmed_at timestamp with time zone,
+    -- A balance has found that a wider period changes the rows of the queries with this digest, as with sums. They are
+    -- not balanced.
+    unbalanced_query text,
+    CONSTRAINT ck_ledgers_send CHECK ((send = ANY (ARRAY['once'::text, 'changes'::text, 'all'::text])))
+);
+ALTER TABLE ledgers ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE ledgers ADD CONSTRAINT ledgers_pkey PRIMARY KEY (id);
+ALTER TABLE ledgers ADD CONSTRAINT uq_ledgers UNIQUE (destination_id, query, row_key);
+ALTER TABLE ledgers ADD CONSTRAINT ledgers_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+GRANT SELECT ON ledgers TO waybill_api, waybill_worker;
+GRANT SELECT (id, destination_id, query, row_key, send, retired_at, lacks_earlier_files, known_system, known_timeline)
+    ON ledgers TO waybill_reader, waybill_reconciler, waybill_recovery;
+GRANT SELECT (id, destination_id, query, row_key, send, secret, retired_at, lacks_earlier_files, known_system,
+    known_timeline) ON ledgers TO waybill_corrector;
+
 -- Each row has a destination's login lock for SFTP, and its latest refused login. Only the functions in
 -- sql/destinations/ use the table.
 CREATE TABLE logins (
@@ -1747,6 +1779,42 @@ ALTER TABLE open_periods ADD CONSTRAINT open_periods_job_id_fkey FOREIGN KEY (jo
 GRANT SELECT ON open_periods TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
+-- Each row has a delivery's position in its destination's delivery order, and its serial number. A delivery gets the
+-- row when it is first claimed, and a piece when it is created.
+CREATE TABLE order_positions (
+    -- The delivery is identified by this original job.
+    original_job_id uuid NOT NULL,
+    -- A later delivery has a higher position. Only the delivery with a destination's highest position can block later
+    -- ones, until it is delivered or a person lets them pass.
+    "position" bigint NOT NULL,
+    -- The destination.
+    destination_id uuid NOT NULL,
+    -- Null without serial numbers, once it was given back, and if its period had none left.
+    serial bigint,
+    -- This person let later deliveries pass this one, which therefore cannot be retried. The audit log has the reason.
+    released_by text,
+    -- The round of the counter to which the number belongs.
+    round integer DEFAULT 1 NOT NULL,
+    -- The date that the file's name shows, where the counter has `reset`.
+    day date,
+    -- The date that {date} shows for the delivery. Null without a serial number.
+    counted_on date,
+    -- The number of its first data file among the destination's data files of that date, from 1.
+    day_serial bigint,
+    -- The rows in the destination's earlier numbered deliveries.
+    rows_before bigint
+);
+ALTER TABLE order_positions ALTER COLUMN "position" ADD GENERATED ALWAYS AS IDENTITY;
+ALTER TABLE order_positions ADD CONSTRAINT order_positions_pkey PRIMARY KEY (original_job_id);
+CREATE INDEX ix_order_positions_latest ON order_positions USING btree (destination_id, "position");
+CREATE INDEX ix_order_positions_of_date ON order_positions USING btree (destination_id, counted_on, "position") WHERE (counted_on IS NOT NULL);
+CREATE UNIQUE INDEX uq_order_positions_serial ON order_positions USING btree (destination_id, round, serial) WHERE (day IS NULL);
+CREATE UNIQUE INDEX uq_order_positions_serial_of_day ON order_positions USING btree (destination_id, day, round, serial) WHERE (day IS NOT NULL);
+ALTER TABLE order_positions ADD CONSTRAINT order_positions_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
+ALTER TABLE order_positions ADD CONSTRAINT order_positions_original_job_id_fkey FOREIGN KEY (original_job_id) REFERENCES export_jobs(id);
+GRANT SELECT ON order_positions TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+
 -- Each row is a message to send: a job's wake-up for the broker, or an event for a webhook, mail or chat. Only
 -- published_at changes, and a purge deletes old rows.
 CREATE TABLE outbox (
@@ -1844,6 +1912,52 @@ ALTER TABLE outbox_requeues ADD CONSTRAINT outbox_requeues_message_id_fkey FOREI
 GRANT INSERT (message_id, requeued_by, reason, found) ON outbox_requeues TO waybill_api;
 GRANT SELECT ON outbox_requeues TO waybill_api, waybill_reader;
 
+-- Each row is an owed row: one that was found, and has neither arrived nor been written off. A row that is still in the
+-- file of the batch that found it is not stored here, so an ordinary delivery writes nothing.
+CREATE TABLE owed_rows (
+    -- The digest of the row's key.
+    key uuid NOT NULL,
+    -- This batch found the row first. While the row is owed, builds read as far back as that batch's query did, unless
+    -- the row is late or unsure.
+    batch_id bigint NOT NULL,
+    -- These batches owe the row. A range may also span batches of other ledgers, which mean nothing here.
+    owed_by int8multirange NOT NULL,
+    -- The digest of the row's newest values.
+    digest bigint,
+    -- The row is due (it goes into the next file), bad (invalid), held (put on hold by a person), late or unsure. A
+    -- late row is older than the lookback, so only a balance finds it. An unsure row is late, and the ledger cannot
+    -- tell whether it was already sent.
+    why text NOT NULL,
+    -- The latest batch that was offered the row.
+    seen_by bigint NOT NULL,
+    -- If true, the row's batch left it for a later file, for example because of max_rows. A decision about that batch's
+    -- delivery covers the row only if it needs a person.
+    is_surplus boolean DEFAULT false NOT NULL,
+    -- If true, a later build's query should have returned the row, and did not.
+    is_missing boolean DEFAULT false NOT NULL,
+    -- This batch has taken the row since it became owed, and it is null if none has. The row stays owed until it has
+    -- arrived.
+    carried_by bigint,
+    -- The row has this position in the batch carried_by.
+    "position" integer,
+    -- If true, no batch has the row, and it is missing or not due, so it will not be sent by itself.
+    needs_person boolean GENERATED ALWAYS AS (((carried_by IS NULL) AND (is_missing OR (why <> 'due'::text)))) STORED NOT NULL,
+    -- These are the values of the row key. They are stored for an invalid row, and for one that a balance has found.
+    words text[],
+    -- The builder gave this message for an invalid row. It may quote the row's values.
+    cause text,
+    -- The amount that the row had in a file that was never sent, whose own amounts are deleted.
+    amount numeric,
+    -- The currency of that amount.
+    currency text,
+    -- The latest balance that found the row. Null once a build could have taken it.
+    balanced_by bigint,
+    CONSTRAINT ck_owed_rows_why CHECK ((why = ANY (ARRAY['due'::text, 'bad'::text, 'held'::text, 'late'::text, 'unsure'::text])))
+);
+ALTER TABLE owed_rows ADD CONSTRAINT owed_rows_pkey PRIMARY KEY (key);
+CREATE INDEX ix_owed_rows_batch ON owed_rows USING btree (batch_id, needs_person, upper(owed_by));
+CREATE INDEX ix_owed_rows_carrier ON owed_rows USING btree (carried_by) WHERE (carried_by IS NOT NULL);
+
 -- The jobs whose answers have changed since their verdict. The transaction that adds a row normally also removes it.
 CREATE TABLE pending_verdicts (
     -- The job.
@@ -1909,14 +2023,14 @@ CREATE TABLE problems (
     -- person gave the delivery up, or wrote off its refused rows.
     closed_as text,
     -- This person gave the delivery up, or wrote off its refused rows.
-    dismissed_by text,
+    given_up_by text,
     -- That person's reason.
-    dismissed_because text,
+    given_up_because text,
     -- If true, only owed rows have raised the problem. It then says nothing new about the file, and does not undo a
     -- decision to give the file up.
     is_about_rows boolean DEFAULT false NOT NULL,
     CONSTRAINT ck_problems_closed CHECK (((closed_at IS NULL) = (closed_as IS NULL))),
-    CONSTRAINT ck_problems_dismissed CHECK ((num_nonnulls(dismissed_by, dismissed_because) =
+    CONSTRAINT ck_problems_dismissed CHECK ((num_nonnulls(given_up_by, given_up_because) =
 CASE
     WHEN (closed_as = 'dismissed'::text) THEN 2
     ELSE 0
@@ -1938,7 +2052,7 @@ CREATE TABLE query_checks (
     -- This version of the destination was checked. The row counts only while that version is active.
     digest text NOT NULL,
     -- This error says why a query cannot run. It is null once all queries could run.
-    fault text,
+    error text,
     -- It is false if the error is only that a source database could not be reached.
     is_certain boolean NOT NULL
 );
@@ -2140,7 +2254,7 @@ CREATE TABLE row_batches (
     -- A later batch of a ledger has a higher id, and newer versions of rows.
     id bigint NOT NULL,
     -- The batch belongs to this ledger.
-    record_id integer NOT NULL,
+    ledger_id integer NOT NULL,
     -- The kind is file for a build, and balance for a balance. A skip has rows that a person marked as already sent or
     -- wrote off, without a file. A release is a person's decision to send rows again.
     kind text NOT NULL,
@@ -2152,7 +2266,7 @@ CREATE TABLE row_batches (
     decided_by text,
     -- That person's reason.
     reason text,
-    -- The batch took its rows under this rule, as in row_records.send.
+    -- The batch took its rows under this rule, as in ledgers.send.
     send text NOT NULL,
     -- For the replacement of a file that may have arrived: that file's batches. It takes their rows and no others.
     repeats bigint[],
@@ -2194,11 +2308,11 @@ CREATE TABLE row_batches (
     -- At this time, rows of the batch last turned out not to have arrived, and became owed again. Any batch that begins
     -- later can take them.
     returned_at timestamp with time zone,
-    -- If true, the batch tracks owed rows, so its rows are recorded in row_debts if they do not arrive. It is false
+    -- If true, the batch tracks owed rows, so its rows are recorded in owed_rows if they do not arrive. It is false
     -- under send = "all", and for batches that ended before owed rows were stored.
-    counts_debts boolean DEFAULT false NOT NULL,
-    -- If true, the batch may have owed rows in row_debts, or it has rows that its builder dropped.
-    has_debts boolean DEFAULT false NOT NULL,
+    tracks_owed_rows boolean DEFAULT false NOT NULL,
+    -- If true, the batch may have owed rows in owed_rows, or it has rows that its builder dropped.
+    has_owed_rows boolean DEFAULT false NOT NULL,
     -- If true, a person wants the batch's rows put on hold if they do not arrive, so that they do not go into another
     -- file.
     holds_returned boolean DEFAULT false NOT NULL,
@@ -2251,66 +2365,20 @@ END)
 );
 ALTER TABLE row_batches ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
 ALTER TABLE row_batches ADD CONSTRAINT row_batches_pkey PRIMARY KEY (id);
-CREATE INDEX ix_row_batches_built ON row_batches USING btree (record_id, COALESCE(built_at, 'infinity'::timestamp with time zone));
-CREATE INDEX ix_row_batches_covers ON row_batches USING btree (record_id, scope_digest, covers_until) WHERE (covers_until IS NOT NULL);
-CREATE INDEX ix_row_batches_debts ON row_batches USING btree (record_id) WHERE has_debts;
+CREATE INDEX ix_row_batches_built ON row_batches USING btree (ledger_id, COALESCE(built_at, 'infinity'::timestamp with time zone));
+CREATE INDEX ix_row_batches_covers ON row_batches USING btree (ledger_id, scope_digest, covers_until) WHERE (covers_until IS NOT NULL);
 CREATE INDEX ix_row_batches_job ON row_batches USING btree (job_id) WHERE (job_id IS NOT NULL);
-CREATE INDEX ix_row_batches_order ON row_batches USING btree (record_id, id);
-CREATE INDEX ix_row_batches_returns ON row_batches USING btree (record_id) WHERE has_returns;
-CREATE INDEX ix_row_batches_revived ON row_batches USING btree (record_id, revived_at) WHERE (revived_at IS NOT NULL);
-CREATE INDEX ix_row_batches_skips ON row_batches USING btree (record_id, built_at) WHERE (kind = 'skip'::text);
-CREATE INDEX ix_row_batches_unsettled ON row_batches USING btree (record_id) WHERE (is_open OR (held <> applied));
-CREATE INDEX ix_row_batches_withdrawn ON row_batches USING btree (record_id, withdrawn_at) WHERE (withdrawn_at IS NOT NULL);
+CREATE INDEX ix_row_batches_order ON row_batches USING btree (ledger_id, id);
+CREATE INDEX ix_row_batches_owed_rows ON row_batches USING btree (ledger_id) WHERE has_owed_rows;
+CREATE INDEX ix_row_batches_returns ON row_batches USING btree (ledger_id) WHERE has_returns;
+CREATE INDEX ix_row_batches_revived ON row_batches USING btree (ledger_id, revived_at) WHERE (revived_at IS NOT NULL);
+CREATE INDEX ix_row_batches_skips ON row_batches USING btree (ledger_id, built_at) WHERE (kind = 'skip'::text);
+CREATE INDEX ix_row_batches_unsettled ON row_batches USING btree (ledger_id) WHERE (is_open OR (held <> applied));
+CREATE INDEX ix_row_batches_withdrawn ON row_batches USING btree (ledger_id, withdrawn_at) WHERE (withdrawn_at IS NOT NULL);
 ALTER TABLE row_batches ADD CONSTRAINT row_batches_job_id_fkey FOREIGN KEY (job_id) REFERENCES export_jobs(id);
-ALTER TABLE row_batches ADD CONSTRAINT row_batches_record_id_fkey FOREIGN KEY (record_id) REFERENCES row_records(id);
+ALTER TABLE row_batches ADD CONSTRAINT row_batches_ledger_id_fkey FOREIGN KEY (ledger_id) REFERENCES ledgers(id);
 GRANT SELECT ON row_batches TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
-
--- Each row is an owed row: one that was found, and has neither arrived nor been written off. A row that is still in the
--- file of the batch that found it is not stored here, so an ordinary delivery writes nothing.
-CREATE TABLE row_debts (
-    -- The digest of the row's key.
-    key uuid NOT NULL,
-    -- This batch found the row first. While the row is owed, builds read as far back as that batch's query did, unless
-    -- the row is late or unsure.
-    batch_id bigint NOT NULL,
-    -- These batches owe the row. A range may also span batches of other ledgers, which mean nothing here.
-    owed_by int8multirange NOT NULL,
-    -- The digest of the row's newest values.
-    digest bigint,
-    -- The row is due (it goes into the next file), bad (invalid), held (put on hold by a person), late or unsure. A
-    -- late row is older than the lookback, so only a balance finds it. An unsure row is late, and the ledger cannot
-    -- tell whether it was already sent.
-    why text NOT NULL,
-    -- The latest batch that was offered the row.
-    seen_by bigint NOT NULL,
-    -- If true, the row's batch left it for a later file, for example because of max_rows. A decision about that batch's
-    -- delivery covers the row only if it needs a person.
-    is_surplus boolean DEFAULT false NOT NULL,
-    -- If true, a later build's query should have returned the row, and did not.
-    is_missing boolean DEFAULT false NOT NULL,
-    -- This batch has taken the row since it became owed, and it is null if none has. The row stays owed until it has
-    -- arrived.
-    carried_by bigint,
-    -- The row has this position in the batch carried_by.
-    "position" integer,
-    -- If true, no batch has the row, and it is missing or not due, so it will not be sent by itself.
-    needs_person boolean GENERATED ALWAYS AS (((carried_by IS NULL) AND (is_missing OR (why <> 'due'::text)))) STORED NOT NULL,
-    -- These are the values of the row key. They are stored for an invalid row, and for one that a balance has found.
-    words text[],
-    -- The builder gave this message for an invalid row. It may quote the row's values.
-    cause text,
-    -- The amount that the row had in a file that was never sent, whose own amounts are deleted.
-    amount numeric,
-    -- The currency of that amount.
-    currency text,
-    -- The latest balance that found the row. Null once a build could have taken it.
-    balanced_by bigint,
-    CONSTRAINT ck_row_debts_why CHECK ((why = ANY (ARRAY['due'::text, 'bad'::text, 'held'::text, 'late'::text, 'unsure'::text])))
-);
-ALTER TABLE row_debts ADD CONSTRAINT row_debts_pkey PRIMARY KEY (key);
-CREATE INDEX ix_row_debts_batch ON row_debts USING btree (batch_id, needs_person, upper(owed_by));
-CREATE INDEX ix_row_debts_carrier ON row_debts USING btree (carried_by) WHERE (carried_by IS NOT NULL);
 
 -- Each row is an entry of a ledger, for one row that a batch has taken. It has keyed digests, and no values.
 -- uq_row_entries_current allows one current entry for each key, which keeps a row from being sent twice.
@@ -2372,79 +2440,6 @@ CREATE TABLE row_labels (
 ALTER TABLE row_labels ADD CONSTRAINT row_labels_pkey PRIMARY KEY (label, file, batch_id, "position", member);
 CREATE INDEX ix_row_labels_row ON row_labels USING btree (batch_id, "position");
 GRANT INSERT ON row_labels TO waybill_worker;
-
--- Each row is a ledger, the list of a query's sent and owed rows. A destination has one for each query, and for each
--- row key that the query has had.
-CREATE TABLE row_records (
-    -- This identifies the ledger. Other tables call it record_id.
-    id integer NOT NULL,
-    -- The destination.
-    destination_id uuid NOT NULL,
-    -- The name of the query.
-    query text NOT NULL,
-    -- The columns that identify a row.
-    row_key text[] NOT NULL,
-    -- The rule is once (each row is sent once), changes (a row is sent again whenever its values change) or all (every
-    -- file has all rows).
-    send text NOT NULL,
-    -- The ledger's digests are computed with this key. Only workers and the API can read it.
-    secret bytea DEFAULT (uuid_send(gen_random_uuid()) || uuid_send(gen_random_uuid())) NOT NULL,
-    -- Since this time, the destination's active version lacks this query or row key. A retired ledger is kept, but no
-    -- build uses it. It is null while the ledger is in use.
-    retired_at timestamp with time zone,
-    -- If true, the ledger may lack rows that were sent or written off. Jobs wait until a person has confirmed it.
-    lacks_earlier_files boolean NOT NULL,
-    -- The ledger is known to be complete in the database with this system identifier and known_timeline. After a
-    -- restore or failover, jobs wait until a person or a recovery confirms it. It is 0 for a ledger whose earlier use a
-    -- restore may have lost.
-    known_system bigint NOT NULL,
-    -- Its timeline.
-    known_timeline bigint NOT NULL,
-    -- The ledger is valid only for this receiver, the account and folder that get the files. It is null until a host
-    -- has reported one.
-    receiver text,
-    -- These source databases are known to have the same rows, so the ledger is valid for each of them.
-    sources text[] DEFAULT '{}'::text[] NOT NULL,
-    -- The types of the key's columns, as far as they decide how a key is spelt.
-    key_type text,
-    -- What a person must decide before jobs go on: other_source, other_key_type, purged, takeover or first_file.
-    question text,
-    -- The new source, the new type, the digest of the new scope, the id of the earlier destination, or the number of
-    -- rows that the first build has found.
-    question_about text,
-    -- If a person's answer has set the ledger aside, as for another receiver or source, this is the name of its query.
-    former_query text,
-    -- A purge has deleted entries of rows that were found up to this time.
-    purged_until timestamp with time zone,
-    -- The scopes that a person has allowed to begin in 1970 after a purge.
-    scopes_past_purge bytea[] DEFAULT '{}'::bytea[] NOT NULL,
-    -- Before this time, the ledger may lack rows that were sent, because of a restore, a new row key or a purge. A
-    -- balance that reads further back reports unknown rows as unsure, and not merely as late. The value infinity
-    -- applies that to all times.
-    checked_since timestamp with time zone DEFAULT '-infinity'::timestamp with time zone NOT NULL,
-    -- This was the last batch when a person confirmed the ledger after a restore. It is null if that never happened.
-    restored_after bigint,
-    -- True if the last question about the destination's ledgers was answered with yes.
-    last_answer boolean,
-    -- For each column of find_by, the time since which its values are recorded.
-    searchable_since jsonb,
-    -- When an empty build, or a person's job or decision, first showed that the ledger may be used. While it is null, a
-    -- scheduled job sends no rows.
-    confirmed_at timestamp with time zone,
-    -- A balance has found that a wider period changes the rows of the queries with this digest, as with sums. They are
-    -- not balanced.
-    unbalanced_query text,
-    CONSTRAINT ck_row_records_send CHECK ((send = ANY (ARRAY['once'::text, 'changes'::text, 'all'::text])))
-);
-ALTER TABLE row_records ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
-ALTER TABLE row_records ADD CONSTRAINT row_records_pkey PRIMARY KEY (id);
-ALTER TABLE row_records ADD CONSTRAINT uq_row_records UNIQUE (destination_id, query, row_key);
-ALTER TABLE row_records ADD CONSTRAINT row_records_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
-GRANT SELECT ON row_records TO waybill_api, waybill_worker;
-GRANT SELECT (id, destination_id, query, row_key, send, retired_at, lacks_earlier_files, known_system, known_timeline)
-    ON row_records TO waybill_reader, waybill_reconciler, waybill_recovery;
-GRANT SELECT (id, destination_id, query, row_key, send, secret, retired_at, lacks_earlier_files, known_system,
-    known_timeline) ON row_records TO waybill_corrector;
 
 -- Each row lets people find a row by a column that its query lists under find_by. Only digests are stored, and never
 -- the values.
@@ -2588,6 +2583,55 @@ ALTER TABLE served_versions ADD CONSTRAINT served_versions_destination_id_digest
 GRANT SELECT ON served_versions TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
+-- Each row is a server check, which tests a partner's server with scratch files. Inserting the row requests the check,
+-- and a worker carries it out. A publish uses only a method that a check has proven for the same server.
+CREATE TABLE server_checks (
+    -- The check's own id.
+    id uuid NOT NULL,
+    -- The destination's tenant.
+    tenant_id uuid NOT NULL,
+    -- The destination that is checked.
+    destination_id uuid NOT NULL,
+    -- The person or host that asked for it.
+    requested_by text NOT NULL,
+    -- When it was asked for.
+    requested_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
+    -- The worker that is doing it.
+    taken_by text,
+    -- When another worker may take it over.
+    taken_until timestamp with time zone,
+    -- When its result was recorded; null: not done yet.
+    finished_at timestamp with time zone,
+    -- Banner and extensions that the server announced.
+    server jsonb,
+    -- Digest of banner and extensions. The proof holds only for a server with the same one.
+    server_fingerprint text,
+    -- What link and rename did on scratch names, with the server's reply codes.
+    proof jsonb,
+    -- If the check proved nothing, this sentence says why, and what to fix.
+    problem text,
+    -- What the server showed of a file that we wrote, and whether it could be listed and read back. Null: nothing was
+    -- proven, or an attempt of an earlier version proved how it publishes and looked at nothing else.
+    seen jsonb,
+    -- This digest identifies the settings that were checked, and is compared with the one in destinations.digests. A
+    -- check from before this column existed has null, and is ignored.
+    checked text,
+    CONSTRAINT ck_server_checks_looked CHECK (((checked IS NULL) OR (proof IS NULL) OR (seen IS NOT NULL))),
+    CONSTRAINT ck_server_checks_proof CHECK (((proof IS NULL) OR ((server IS NOT NULL) AND (server_fingerprint IS NOT NULL)))),
+    CONSTRAINT ck_server_checks_result CHECK ((((finished_at IS NULL) AND (proof IS NULL) AND (problem IS NULL)) OR ((finished_at IS NOT NULL) AND ((proof IS NULL) <> (problem IS NULL))))),
+    CONSTRAINT ck_server_checks_seen CHECK (((seen IS NULL) OR (proof IS NOT NULL))),
+    CONSTRAINT ck_server_checks_taken CHECK (((taken_by IS NULL) = (taken_until IS NULL)))
+);
+ALTER TABLE server_checks ADD CONSTRAINT server_checks_pkey PRIMARY KEY (id);
+CREATE INDEX ix_server_checks_latest ON server_checks USING btree (destination_id, finished_at DESC) WHERE (finished_at IS NOT NULL);
+CREATE INDEX ix_server_checks_open ON server_checks USING btree (requested_at) WHERE (finished_at IS NULL);
+ALTER TABLE server_checks ADD CONSTRAINT fk_server_checks_destination FOREIGN KEY (tenant_id, destination_id) REFERENCES destinations(tenant_id, id);
+GRANT INSERT (id, tenant_id, destination_id, requested_by) ON server_checks TO waybill_api, waybill_worker;
+GRANT SELECT ON server_checks TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
+    waybill_worker;
+GRANT UPDATE (taken_by, taken_until, finished_at, server, server_fingerprint, proof, problem, seen, checked) ON
+    server_checks TO waybill_worker;
+
 -- Who has, or waits for, a session with a server whose sessions are limited.
 CREATE TABLE session_slots (
     -- This id identifies the user of the session: an attempt, a later check of the partner's server, or a server check.
@@ -2642,6 +2686,27 @@ GRANT SELECT ON small_exports TO waybill_api, waybill_corrector, waybill_reader,
 GRANT UPDATE (approved_by) ON small_exports TO waybill_api;
 GRANT UPDATE (version, size, skip, why, approved_by) ON small_exports TO waybill_worker;
 
+-- Each row is a finding of `waybill doctor` that a person has snoozed. For a time, it raises no alert and sends no
+-- notification.
+CREATE TABLE snoozes (
+    -- The check.
+    check_name text NOT NULL,
+    -- As in findings.
+    subject text NOT NULL,
+    -- When the finding counts again.
+    until timestamp with time zone NOT NULL,
+    -- The person.
+    snoozed_by text NOT NULL,
+    -- That person's reason.
+    reason text NOT NULL,
+    -- The person snoozed the finding at this time.
+    snoozed_at timestamp with time zone DEFAULT statement_timestamp() NOT NULL
+);
+ALTER TABLE snoozes ADD CONSTRAINT snoozes_pkey PRIMARY KEY (check_name, subject);
+GRANT INSERT (check_name, subject, until, snoozed_by, reason, snoozed_at) ON snoozes TO waybill_api;
+GRANT SELECT ON snoozes TO waybill_api, waybill_reader, waybill_recovery, waybill_worker;
+GRANT UPDATE (until, snoozed_by, reason, snoozed_at) ON snoozes TO waybill_api;
+
 -- What the latest build of a destination noticed about its queries and their databases.
 CREATE TABLE source_notes (
     -- The destination.
@@ -2654,13 +2719,14 @@ CREATE TABLE source_notes (
 ALTER TABLE source_notes ADD CONSTRAINT source_notes_pkey PRIMARY KEY (destination_id, kind);
 ALTER TABLE source_notes ADD CONSTRAINT source_notes_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
 
--- Each row has the highest serial number of a period that must not be reused, although no delivery in turns has it.
+-- Each row has the highest serial number of a period that must not be reused, although no delivery in order_positions
+-- has it.
 CREATE TABLE spent_serials (
     -- The destination.
     destination_id uuid NOT NULL,
     -- A day of the period.
     day date NOT NULL,
-    -- As in turns.
+    -- As in order_positions.
     round integer NOT NULL,
     -- The highest such number.
     through bigint NOT NULL,
@@ -2670,72 +2736,6 @@ CREATE TABLE spent_serials (
 ALTER TABLE spent_serials ADD CONSTRAINT spent_serials_pkey PRIMARY KEY (destination_id, day);
 ALTER TABLE spent_serials ADD CONSTRAINT spent_serials_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
 GRANT SELECT ON spent_serials TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
-    waybill_worker;
-
--- Each row is a setting for automatic retry: a person's advance decision to retry a destination's unsent deliveries.
--- Rows are only added, and a destination's newest row is its active setting.
-CREATE TABLE standing_orders (
-    -- The number by which replacements name it.
-    id bigint NOT NULL,
-    -- Whose jobs it is about.
-    destination_id uuid NOT NULL,
-    -- A delivery is retried automatically at most this many times. 0 turns automatic retry off.
-    times integer NOT NULL,
-    -- Why, in the person's words.
-    reason text NOT NULL,
-    -- The person, in whose name the replacements are created.
-    ordered_by text NOT NULL,
-    -- It covers jobs that fail after this.
-    recorded_at timestamp with time zone DEFAULT clock_timestamp() NOT NULL,
-    -- The setting was made in the database with this system identifier and known_timeline. After a restore or failover
-    -- it does not apply, because its retries may have been made already, or it may have been turned off.
-    known_system bigint DEFAULT (database_history()).system NOT NULL,
-    -- The timeline of that database.
-    known_timeline bigint DEFAULT (database_history()).timeline NOT NULL,
-    CONSTRAINT standing_orders_ordered_by_check CHECK ((ordered_by <> ''::text)),
-    CONSTRAINT standing_orders_reason_check CHECK ((reason <> ''::text)),
-    CONSTRAINT standing_orders_times_check CHECK (((times >= 0) AND (times <= 10)))
-);
-ALTER TABLE standing_orders ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY;
-ALTER TABLE standing_orders ADD CONSTRAINT standing_orders_pkey PRIMARY KEY (id);
-ALTER TABLE standing_orders ADD CONSTRAINT standing_orders_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
-GRANT INSERT (destination_id, times, reason, ordered_by) ON standing_orders TO waybill_api;
-GRANT SELECT ON standing_orders TO waybill_api, waybill_corrector, waybill_reader;
-
--- Each row has a delivery's position in its destination's delivery order, and its serial number. A delivery gets the
--- row when it is first claimed, and a piece when it is created.
-CREATE TABLE turns (
-    -- The delivery is identified by this original job.
-    original_job_id uuid NOT NULL,
-    -- A later delivery has a higher position. Only the delivery with a destination's highest position can block later
-    -- ones, until it is delivered or a person lets them pass.
-    "position" bigint NOT NULL,
-    -- The destination.
-    destination_id uuid NOT NULL,
-    -- Null without serial numbers, once it was given back, and if its period had none left.
-    serial bigint,
-    -- This person let later deliveries pass this one, which therefore cannot be retried. The audit log has the reason.
-    released_by text,
-    -- The round of the counter to which the number belongs.
-    round integer DEFAULT 1 NOT NULL,
-    -- The date that the file's name shows, where the counter has `reset`.
-    day date,
-    -- The date that {date} shows for the delivery. Null without a serial number.
-    counted_on date,
-    -- The number of its first data file among the destination's data files of that date, from 1.
-    day_serial bigint,
-    -- The rows in the destination's earlier numbered deliveries.
-    rows_before bigint
-);
-ALTER TABLE turns ALTER COLUMN "position" ADD GENERATED ALWAYS AS IDENTITY;
-ALTER TABLE turns ADD CONSTRAINT turns_pkey PRIMARY KEY (original_job_id);
-CREATE INDEX ix_turns_latest ON turns USING btree (destination_id, "position");
-CREATE INDEX ix_turns_of_date ON turns USING btree (destination_id, counted_on, "position") WHERE (counted_on IS NOT NULL);
-CREATE UNIQUE INDEX uq_turns_serial ON turns USING btree (destination_id, round, serial) WHERE (day IS NULL);
-CREATE UNIQUE INDEX uq_turns_serial_of_day ON turns USING btree (destination_id, day, round, serial) WHERE (day IS NOT NULL);
-ALTER TABLE turns ADD CONSTRAINT turns_destination_id_fkey FOREIGN KEY (destination_id) REFERENCES destinations(id);
-ALTER TABLE turns ADD CONSTRAINT turns_original_job_id_fkey FOREIGN KEY (original_job_id) REFERENCES export_jobs(id);
-GRANT SELECT ON turns TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler, waybill_recovery,
     waybill_worker;
 
 -- The content of uploads and kept files. Only workers and the API can read it.

@@ -22,7 +22,7 @@ BEGIN
         FROM export_jobs AS job
         JOIN destinations ON destinations.id = job.destination_id, rows_in_file_of(job)
         JOIN row_batches AS batch ON batch.id = batch_id
-        JOIN row_records AS ledger ON ledger.id = batch.record_id
+        JOIN ledgers AS ledger ON ledger.id = batch.ledger_id
         WHERE job.id = of_job AND ledger.retired_at IS NULL
         ORDER BY ledger.query = rules #>> '{answers,query}' DESC, ledger.id LIMIT 1
     );

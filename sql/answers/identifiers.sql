@@ -55,7 +55,7 @@ BEGIN
                        (SELECT serial FROM public.kept_files WHERE job_id = job.id),
                        (
                            SELECT serial
-                           FROM public.turns
+                           FROM public.order_positions
                            WHERE original_job_id = coalesce(job.member_of, job.replaces_job_id, job.id)
                        )
                    )::text
@@ -81,7 +81,7 @@ BEGIN
     -- The file was sent with a serial number, but its position in the delivery order has none any more.
     RETURN EXISTS (SELECT FROM quotes WHERE job_id = of_job AND kind = 'serial')
         AND EXISTS (
-            SELECT FROM turns
+            SELECT FROM order_positions
             WHERE original_job_id = (SELECT coalesce(member_of, replaces_job_id, id) FROM export_jobs WHERE id = of_job)
               AND serial IS NULL
         );

@@ -118,7 +118,7 @@ BEGIN
         ))
     LOOP
         CONTINUE WHEN is_replaced_by_later_files(job) IS NOT TRUE;
-        PERFORM FROM row_records WHERE destination_id = job.destination_id ORDER BY id FOR NO KEY UPDATE;
+        PERFORM FROM ledgers WHERE destination_id = job.destination_id ORDER BY id FOR NO KEY UPDATE;
         CONTINUE WHEN NOT cancel_pending_resend(job, answer.read_at);
         PERFORM announce_contradiction(
             job.id,
@@ -137,7 +137,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
-    PERFORM FROM row_records WHERE destination_id = job.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE destination_id = job.destination_id ORDER BY id FOR NO KEY UPDATE;
     IF is_given_up_as_lost(job) IS NOT TRUE THEN
         RETURN false;
     END IF;

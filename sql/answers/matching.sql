@@ -341,7 +341,7 @@ BEGIN
     PERFORM public.note_returns(answers) FROM public.answers WHERE id = of_answer AND rules ? 'reads_returns';
     -- The new verdict may cancel the decision to send a row again, and no build may take the row meanwhile. So lock the
     -- ledgers. Marking rows to be sent again also takes this lock first.
-    PERFORM FROM public.row_records
+    PERFORM FROM public.ledgers
     WHERE destination_id = (SELECT destination_id FROM public.answers WHERE id = of_answer)
       AND EXISTS (
           SELECT FROM public.answer_parts AS part

@@ -311,7 +311,7 @@ DECLARE
 BEGIN
     SELECT * INTO first FROM answers WHERE id = second.rereads FOR NO KEY UPDATE;
     -- Lock the destination's ledgers, so that no build takes a row while its result changes.
-    PERFORM FROM row_records WHERE destination_id = first.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE destination_id = first.destination_id ORDER BY id FOR NO KEY UPDATE;
     IF NOT EXISTS (SELECT FROM uploads WHERE id = first.upload_id AND removed_at IS NULL)
        OR (
            second.rules ->> 'query' IS NOT NULL
@@ -323,7 +323,7 @@ BEGIN
                  AND NOT EXISTS (
                      SELECT FROM rows_in_file_of(job) AS in_file
                      JOIN row_batches AS batch ON batch.id = batch_id
-                     JOIN row_records AS ledger ON ledger.id = record_id
+                     JOIN ledgers AS ledger ON ledger.id = ledger_id
                      WHERE retired_at IS NULL AND EXISTS (SELECT FROM row_entries WHERE batch_id = batch.id OFFSET 0)
                  )
            )

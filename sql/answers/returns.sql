@@ -97,7 +97,7 @@ GRANT EXECUTE ON FUNCTION payments_named TO waybill_worker;
 CREATE FUNCTION note_returns(answer answers) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     -- Lock the destination's ledgers, so that no build takes a row while it becomes a returned payment.
-    PERFORM FROM row_records WHERE destination_id = answer.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE destination_id = answer.destination_id ORDER BY id FOR NO KEY UPDATE;
     UPDATE answer_parts
     SET returned_at = clock_timestamp()
     WHERE answer_id = answer.id AND job_id IS NOT NULL AND refusals > 0 AND returned_at IS NULL;

@@ -139,8 +139,8 @@ BEGIN
         SELECT FROM export_jobs AS job, rows_in_file_of(job) AS in_file
         WHERE job.id = of_job AND (SELECT true FROM row_entries WHERE batch_id = in_file.batch_id LIMIT 1)
     ) THEN
-        -- `record_id` is the ledger, and is null for a row that is not in the file.
-        RETURN QUERY SELECT row_digest FROM refused_rows_in_ledger(of_job) WHERE record_id IS NULL;
+        -- `ledger_id` is the ledger, and is null for a row that is not in the file.
+        RETURN QUERY SELECT row_digest FROM refused_rows_in_ledger(of_job) WHERE ledger_id IS NULL;
     END IF;
 END $$;
 COMMENT ON FUNCTION unknown_refused_rows IS

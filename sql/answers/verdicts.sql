@@ -15,7 +15,7 @@ DECLARE
         SELECT batch.id
         FROM public.rows_in_file_of(job)
         JOIN public.row_batches AS batch ON batch.id = batch_id
-        JOIN public.row_records AS ledger ON ledger.id = batch.record_id
+        JOIN public.ledgers AS ledger ON ledger.id = batch.ledger_id
         WHERE ledger.query = of_query
           AND ledger.retired_at IS NULL
           AND EXISTS (SELECT FROM public.row_entries WHERE batch_id = batch.id)
@@ -75,8 +75,8 @@ BEGIN
     -- `is_current` means that the row still counts as sent by this file. A row that was written off singly counts as
     -- sent by a batch of the kind 'skip'. Under send = "all" (not filters_sent_rows), no row is sent again singly.
     WITH undecided_or_retried AS (
-        SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed AND filters_sent_rows(record_id)) AS waiting,
-               count(*) FILTER (WHERE NOT is_current AND filters_sent_rows(record_id)) AS retried,
+        SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed AND filters_sent_rows(ledger_id)) AS waiting,
+               count(*) FILTER (WHERE NOT is_current AND filters_sent_rows(ledger_id)) AS retried,
                count(*) FILTER (WHERE is_disputed) AS contradicted, count(*) AS total
         FROM refused_rows_in_ledger(of_job)
         WHERE is_current IS NOT FALSE OR (batch_of_sent_row(row_digest)).kind IS DISTINCT FROM 'skip'

@@ -25,7 +25,7 @@ BEGIN
         SELECT FROM public.served_versions AS served
         JOIN public.destination_versions USING (destination_id, digest)
         WHERE destination_id = destination
-          AND in_force_since IS NULL
+          AND active_since IS NULL
           AND (SELECT stopped_at FROM public.hosts WHERE id = served.host_id) IS NULL
     )
        AND NOT EXISTS (
@@ -38,7 +38,7 @@ BEGIN
     WITH active AS (
         SELECT description, chosen_at, target.revision, target.rules
         FROM public.destination_versions JOIN public.destinations AS target ON target.id = destination_id
-        WHERE destination_id = destination AND in_force_since IS NOT NULL
+        WHERE destination_id = destination AND active_since IS NOT NULL
     ), at_workers AS (
         SELECT digest, revision, chosen_at, public.protection_of(description) AS protection,
                public.is_still_served(served) AS is_running

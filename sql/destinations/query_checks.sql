@@ -8,13 +8,13 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     INSERT INTO query_checks AS known
     SELECT destination_id, digest, error_text, certain
     FROM destination_versions
-    WHERE destination_id = destination AND digest = checked_digest AND in_force_since IS NOT NULL
+    WHERE destination_id = destination AND digest = checked_digest AND active_since IS NOT NULL
     ON CONFLICT (destination_id) DO UPDATE
-    SET digest = excluded.digest, fault = excluded.fault, is_certain = excluded.is_certain
+    SET digest = excluded.digest, error = excluded.error, is_certain = excluded.is_certain
     -- A success is never overwritten for the same version, so the result does not flip between hosts that disagree. Nor
     -- does a failure to reach the database overwrite a definite error.
     WHERE known.digest <> excluded.digest
-       OR (known.fault IS NOT NULL AND (excluded.is_certain OR NOT known.is_certain));
+       OR (known.error IS NOT NULL AND (excluded.is_certain OR NOT known.is_certain));
 $$;
 COMMENT ON FUNCTION note_query_check IS
     'Records the result of checking the queries of the version with checked_digest, if that is the active version. '
@@ -23,7 +23,7 @@ GRANT EXECUTE ON FUNCTION note_query_check TO waybill_worker;
 
 CREATE FUNCTION query_errors() RETURNS SETOF query_checks LANGUAGE sql STABLE AS $$
     SELECT known.* FROM public.query_checks AS known JOIN public.destination_versions USING (destination_id, digest)
-    WHERE fault IS NOT NULL AND in_force_since IS NOT NULL
+    WHERE error IS NOT NULL AND active_since IS NOT NULL
 $$;
 COMMENT ON FUNCTION query_errors IS 'Returns the failed query checks of all active versions.';
 GRANT EXECUTE ON FUNCTION query_errors TO PUBLIC;

@@ -30,7 +30,7 @@ LANGUAGE sql STABLE AS $$
             regexp_match(
                 CASE WHEN key LIKE 'queries.%.url%' THEN key END, '^queries\.(.+)\.(url|url_file|url_env)$'
             ) AS path_parts
-        WHERE in_force_since IS NOT NULL AND path_parts IS NOT NULL
+        WHERE active_since IS NOT NULL AND path_parts IS NOT NULL
     )
     SELECT *
     FROM all_queries
@@ -48,7 +48,7 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
         SELECT DISTINCT ON (destination) destination, query, address
         FROM queries_sharing_source(of_destination, of_query)
         WHERE version = (
-            SELECT digest FROM destination_versions WHERE destination_id = of_destination AND in_force_since IS NOT NULL
+            SELECT digest FROM destination_versions WHERE destination_id = of_destination AND active_since IS NOT NULL
         )
         ORDER BY destination, query <> of_query, query
     ),

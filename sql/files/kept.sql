@@ -88,7 +88,7 @@ BEGIN
                 ELSE add_member(this_job, coalesce(this_job.replaces_job_id, of_job), place, NULL)
             END,
             file.upload_id, file.clear_upload_id, file.name, file.member, file.part, file.row_count,
-            (SELECT serial FROM turns WHERE original_job_id = coalesce(this_job.replaces_job_id, of_job)),
+            (SELECT serial FROM order_positions WHERE original_job_id = coalesce(this_job.replaces_job_id, of_job)),
             file.is_encrypted, fixed, keep_for, why, file.approval_causes, second_person, file.rows_upload_id
         );
     END LOOP;

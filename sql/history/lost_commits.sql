@@ -43,17 +43,17 @@ BEGIN
         -- or an earlier failover that came after the row was written and was accepted with possible losses.
         RETURN here.system = known_system AND EXISTS (
             SELECT FROM public.accepted_losses AS accepted
-            WHERE accepted.standing AND accepted.fences_intact AND accepted.system = here.system
+            WHERE accepted.in_advance AND accepted.fences_intact AND accepted.system = here.system
               AND NOT EXISTS (SELECT FROM public.accepted_losses AS lost
                               WHERE lost.id < accepted.id AND lost.job_id IS NULL AND lost.system = here.system
-                                AND NOT (lost.standing AND lost.fences_intact) AND lost.timeline > known_timeline));
+                                AND NOT (lost.in_advance AND lost.fences_intact) AND lost.timeline > known_timeline));
     END IF;
     -- A job needs an acceptance, for itself or for all jobs, that was made in this history or in advance.
     RETURN EXISTS (
         SELECT FROM public.accepted_losses AS accepted
         WHERE (accepted.job_id IS NULL OR accepted.job_id = job)
           AND accepted.system = here.system
-          AND (accepted.timeline = here.timeline OR accepted.standing)
+          AND (accepted.timeline = here.timeline OR accepted.in_advance)
           AND (
               NOT as_proof
               OR (
@@ -85,7 +85,7 @@ BEGIN
     RETURN (SELECT (here.system, here.timeline) <> (origin.system, origin.timeline)
                AND NOT EXISTS (SELECT FROM public.accepted_losses AS accepted
                                WHERE accepted.job_id IS NULL AND accepted.system = here.system
-                                 AND (accepted.timeline = here.timeline OR accepted.standing))
+                                 AND (accepted.timeline = here.timeline OR accepted.in_advance))
             FROM public.database_history() AS here, public.database_origin AS origin);
 END $$;
 COMMENT ON FUNCTION installation_in_recovery_mode IS
@@ -127,10 +127,10 @@ LANGUAGE sql STABLE
 RETURN installation_in_recovery_mode()
     OR (
         -- A destination without an active version is new, and has no rules to lose.
-        EXISTS (SELECT FROM destination_versions WHERE destination_id = destination AND in_force_since IS NOT NULL)
+        EXISTS (SELECT FROM destination_versions WHERE destination_id = destination AND active_since IS NOT NULL)
         AND EXISTS (
             SELECT FROM (SELECT * FROM accepted_losses WHERE job_id IS NULL ORDER BY id DESC LIMIT 1) AS accepted
-            WHERE NOT (accepted.standing AND accepted.fences_intact)
+            WHERE NOT (accepted.in_advance AND accepted.fences_intact)
               -- No host has served the destination since that acceptance. As in `is_still_served`, a host counts as
               -- running for 30 seconds after it was last seen.
               AND NOT EXISTS (
@@ -160,7 +160,7 @@ BEGIN
         OR EXISTS (
             SELECT FROM public.accepted_losses
             WHERE job_id IS NULL
-              AND NOT (standing AND fences_intact)
+              AND NOT (in_advance AND fences_intact)
               AND recorded_at > moment
               AND NOT EXISTS (SELECT FROM public.recovered_losses WHERE loss_id = id AND NOT is_in_doubt)
         );

@@ -18,7 +18,7 @@ CREATE FUNCTION automatic_retry_in_recovery_mode(destination uuid) RETURNS boole
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN coalesce((SELECT times > 0 AND NOT history_is_known(NULL, known_system, known_timeline, true)
-                     FROM standing_orders WHERE destination_id = destination ORDER BY id DESC LIMIT 1), false);
+                     FROM automatic_retries WHERE destination_id = destination ORDER BY id DESC LIMIT 1), false);
 END $$;
 COMMENT ON FUNCTION automatic_retry_in_recovery_mode IS
     'True if the destination''s automatic retry was turned on before a restore or failover. It creates no replacements '

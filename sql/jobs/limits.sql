@@ -207,8 +207,8 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $
     -- server during the wait. `asked_wait_until` keeps a shorter Retry-After from ending a longer one.
     UPDATE destinations
     SET asked_wait_until = greatest(asked_wait_until, statement_timestamp() + wait),
-        paused_until = greatest(asked_wait_until, statement_timestamp() + wait),
-        pause_failures = greatest(pause_failures, 1), paused_at = statement_timestamp(), probe_job_id = NULL,
+        unreachable_until = greatest(asked_wait_until, statement_timestamp() + wait),
+        pause_failures = greatest(pause_failures, 1), unreachable_since = statement_timestamp(), probe_job_id = NULL,
         probe_until = NULL,
         one_session_until = greatest(one_session_until, statement_timestamp() + wait + interval '10 minutes')
     WHERE id = destination

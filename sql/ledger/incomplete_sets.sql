@@ -39,7 +39,7 @@ BEGIN
          LATERAL (
              SELECT * FROM row_entries WHERE batch_id = batch.id AND position <@ positions AND is_current OFFSET 0
          ) AS entry
-    WHERE NOT isempty(positions) AND (SELECT retired_at IS NULL FROM row_records WHERE id = batch.record_id);
+    WHERE NOT isempty(positions) AND (SELECT retired_at IS NULL FROM ledgers WHERE id = batch.ledger_id);
 END $$;
 COMMENT ON FUNCTION unconfirmed_entries IS
     'Returns the ledger entries of the unconfirmed rows in a job''s set, except for rows that have a newer version.';

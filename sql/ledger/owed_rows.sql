@@ -5,17 +5,17 @@
 --
 -- The parameters `keys` and `digests` are parallel arrays, with the digests of row keys and of the rows' values.
 --
--- A caller that changes an owed row must hold the lock on its ledger's row in `row_records`.
+-- A caller that changes an owed row must hold the lock on its ledger's row in `ledgers`.
 
 CREATE FUNCTION id_range_of(batch row_batches) RETURNS int8multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN int8multirange(int8range(
-        (SELECT coalesce(max(id), 0) FROM row_batches WHERE record_id = batch.record_id AND id < batch.id), batch.id,
+        (SELECT coalesce(max(id), 0) FROM row_batches WHERE ledger_id = batch.ledger_id AND id < batch.id), batch.id,
         '(]'
     ));
 END $$;
 COMMENT ON FUNCTION id_range_of IS
-    'Returns the range of ids that represents a batch in row_debts.owed_by. It begins just after the ledger''s '
+    'Returns the range of ids that represents a batch in owed_rows.owed_by. It begins just after the ledger''s '
     'previous batch, so the ranges of consecutive batches merge. A row that stays owed through a long outage then '
     'needs only one range.';
 
@@ -34,15 +34,15 @@ RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     id_range int8multirange := id_range_of(batch);
 BEGIN
-    INSERT INTO row_debts (key, batch_id, owed_by, digest, why, seen_by, is_surplus)
+    INSERT INTO owed_rows (key, batch_id, owed_by, digest, why, seen_by, is_surplus)
     SELECT key, batch.id, id_range, digest, reason, batch.id, surplus
     FROM unnest(keys, digests) AS one (key, digest)
     ON CONFLICT DO NOTHING;
-    UPDATE row_batches SET has_debts = true WHERE id = batch.id AND NOT has_debts AND FOUND;
+    UPDATE row_batches SET has_owed_rows = true WHERE id = batch.id AND NOT has_owed_rows AND FOUND;
 END $$;
 COMMENT ON FUNCTION add_owed_rows IS
     'Records rows that a batch has found as owed, unless they are owed already. `reason` is the value for '
-    'row_debts.why. `surplus` means that the batch left the rows for a later file, so a decision about its own file '
+    'owed_rows.why. `surplus` means that the batch left the rows for a later file, so a decision about its own file '
     'does not cover them.';
 
 CREATE FUNCTION note_rows_made_due(of_ledger integer) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
@@ -50,7 +50,7 @@ BEGIN
     -- The index on this expression finds the unfinished batches.
     UPDATE row_batches
     SET may_lack_due_rows = true
-    WHERE record_id = of_ledger
+    WHERE ledger_id = of_ledger
       AND coalesce(built_at, 'infinity') = 'infinity'
       AND is_open
       AND may_lack_due_rows IS NULL;
@@ -65,13 +65,13 @@ DECLARE
     id_range int8multirange := id_range_of(batch);
 BEGIN
     -- A row that is still stored as owed gains this batch as one more that owes it. add_owed_rows inserts the others.
-    UPDATE row_debts
+    UPDATE owed_rows
     SET owed_by = owed_by + id_range, batch_id = least(batch_id, batch.id), balanced_by = NULL,
         why = CASE WHEN batch.holds_returned THEN 'held' ELSE why END
     WHERE key = ANY (keys);
-    UPDATE row_batches SET has_debts = true WHERE id = batch.id AND FOUND;
+    UPDATE row_batches SET has_owed_rows = true WHERE id = batch.id AND FOUND;
     PERFORM add_owed_rows(batch, keys, digests, CASE WHEN batch.holds_returned THEN 'held' ELSE 'due' END);
-    PERFORM note_rows_made_due(batch.record_id);
+    PERFORM note_rows_made_due(batch.ledger_id);
 END $$;
 COMMENT ON FUNCTION owe_again IS
     'Makes rows that a batch had taken owed again, because they did not arrive or a person has decided to send them '
@@ -80,9 +80,9 @@ COMMENT ON FUNCTION owe_again IS
 CREATE FUNCTION link_owed_rows(of_ledger integer, keys uuid[]) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
-    send_rule text := (SELECT send FROM row_records WHERE id = of_ledger);
+    send_rule text := (SELECT send FROM ledgers WHERE id = of_ledger);
 BEGIN
-    UPDATE row_debts AS owed_row
+    UPDATE owed_rows AS owed_row
     SET (carried_by, position) = (
         SELECT entry.batch_id, entry.position
         FROM row_entries AS entry
@@ -104,10 +104,10 @@ CREATE FUNCTION mark_owed_rows_seen(batch row_batches, keys uuid[], digests bigi
 LANGUAGE plpgsql AS $$
 BEGIN
     -- This statement only updates existing rows, although it is written as an upsert.
-    INSERT INTO row_debts AS owed_row (key, batch_id, owed_by, digest, why, seen_by, carried_by, position)
+    INSERT INTO owed_rows AS owed_row (key, batch_id, owed_by, digest, why, seen_by, carried_by, position)
     SELECT DISTINCT ON (one.key) one.key, batch.id, '{}', one.digest, 'due', batch.id, entry.batch_id, entry.position
     FROM unnest(keys, digests) AS one (key, digest)
-    CROSS JOIN LATERAL (SELECT FROM row_debts WHERE key = one.key AND batch_id <> batch.id LIMIT 1) AS owed
+    CROSS JOIN LATERAL (SELECT FROM owed_rows WHERE key = one.key AND batch_id <> batch.id LIMIT 1) AS owed
     LEFT JOIN LATERAL (
         SELECT batch_id, position
         FROM row_entries
@@ -134,18 +134,18 @@ CREATE FUNCTION has_related_ledger(of_batch bigint) RETURNS boolean LANGUAGE plp
 BEGIN
     RETURN (
         SELECT count(*) > 1
-        FROM row_records
+        FROM ledgers
         WHERE retired_at IS NULL
           AND send <> 'all'
           AND destination_id = (
-              SELECT destination_id FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch)
+              SELECT destination_id FROM ledgers WHERE id = (SELECT ledger_id FROM row_batches WHERE id = of_batch)
           )
     );
 END $$;
 COMMENT ON FUNCTION has_related_ledger IS
     'True if a batch''s destination filters several queries, such as invoices and their lines.';
 
-CREATE FUNCTION owed_row_is_blocked(owed_row row_debts, offered_digest bigint) RETURNS boolean LANGUAGE sql STABLE
+CREATE FUNCTION owed_row_is_blocked(owed_row owed_rows, offered_digest bigint) RETURNS boolean LANGUAGE sql STABLE
     RETURN CASE
         WHEN (owed_row).why NOT IN ('held', 'late') THEN (owed_row).why = 'unsure'
         WHEN (owed_row).digest = offered_digest THEN true
@@ -177,12 +177,12 @@ BEGIN
     -- owed rows. A queued piece is left out only to save time, since none of its rows can have arrived.
     payer := 0;
     LOOP
-        payer := (SELECT min(carried_by) FROM row_debts WHERE carried_by > payer);
+        payer := (SELECT min(carried_by) FROM owed_rows WHERE carried_by > payer);
         EXIT WHEN payer IS NULL;
         arrived := (
             SELECT arrived_rows(batch)
             FROM row_batches AS batch
-            WHERE id = payer AND record_id = of_ledger AND NOT is_queued_piece(job_id)
+            WHERE id = payer AND ledger_id = of_ledger AND NOT is_queued_piece(job_id)
         );
         IF NOT isempty(arrived) THEN
             RETURN NEXT;
@@ -192,14 +192,14 @@ END $$;
 COMMENT ON FUNCTION batches_delivering_owed_rows IS
     'Returns each batch of a ledger that has taken owed rows and has arrived at least in part: its id as `payer`, and '
     'the positions that have arrived. The rows at those positions are not owed, even before update_owed_rows has '
-    'deleted them from row_debts.';
+    'deleted them from owed_rows.';
 
-CREATE FUNCTION owed_rows_in(of_ledger integer) RETURNS SETOF row_debts LANGUAGE sql STABLE AS $$
+CREATE FUNCTION owed_rows_in(of_ledger integer) RETURNS SETOF owed_rows LANGUAGE sql STABLE AS $$
     SELECT owed_row.*
     FROM public.row_batches AS origin
-    JOIN public.row_debts AS owed_row ON owed_row.batch_id = origin.id
-    WHERE origin.record_id = of_ledger
-      AND origin.has_debts
+    JOIN public.owed_rows AS owed_row ON owed_row.batch_id = origin.id
+    WHERE origin.ledger_id = of_ledger
+      AND origin.has_owed_rows
       -- The subquery runs once, and maps each batch's id to its positions that have arrived.
       AND NOT coalesce(
           owed_row.position <@ (
@@ -210,11 +210,11 @@ CREATE FUNCTION owed_rows_in(of_ledger integer) RETURNS SETOF row_debts LANGUAGE
       )
 $$;
 COMMENT ON FUNCTION owed_rows_in IS
-    'Returns the owed rows of a ledger, without those in row_debts that have arrived meanwhile.';
+    'Returns the owed rows of a ledger, without those in owed_rows that have arrived meanwhile.';
 
 CREATE FUNCTION rows_to_owe_again(batch row_batches) RETURNS int4multirange LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    IF NOT batch.counts_debts
+    IF NOT batch.tracks_owed_rows
        OR batch.rows_taken = 0
        OR NOT (batch.is_open OR batch.held <> batch.applied)
        OR is_queued_piece(batch.job_id)
@@ -232,7 +232,7 @@ COMMENT ON FUNCTION rows_to_owe_again IS
 CREATE FUNCTION may_repeat_found_file(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN batch.send = 'once'
-       AND EXISTS (SELECT FROM row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at);
+       AND EXISTS (SELECT FROM row_batches WHERE ledger_id = batch.ledger_id AND revived_at > batch.began_at);
 END $$;
 COMMENT ON FUNCTION may_repeat_found_file IS
     'True if a file of the same ledger has turned out to have arrived since this batch began. Otherwise '
@@ -254,8 +254,8 @@ BEGIN
     SELECT job.tenant_id, job.destination_id, job.delivery_key, true
     FROM row_batches AS origin
     JOIN export_jobs AS job ON job.id = origin.job_id
-    WHERE record_id = of_ledger
-      AND has_debts
+    WHERE ledger_id = of_ledger
+      AND has_owed_rows
       AND (rows_dropped > 0 OR (SELECT true FROM rows_owed_by(origin) WHERE needs_person LIMIT 1))
       -- This check prevents a deadlock. ON CONFLICT alone would wait for a transaction that is changing the open
       -- problem, and that transaction may be waiting for our lock on the ledger.
@@ -290,7 +290,7 @@ LANGUAGE sql STABLE AS $$
                carried_by <@ (
                    SELECT range_agg(int8range(id, id + 1))
                    FROM public.row_batches AS other
-                   WHERE record_id = batch.record_id
+                   WHERE ledger_id = batch.ledger_id
                      AND is_open
                      AND id <> batch.id
                      AND isempty(public.rows_to_owe_again(other))
@@ -298,7 +298,7 @@ LANGUAGE sql STABLE AS $$
                false
            ),
            is_surplus AND batch_id = batch.id AND NOT needs_person
-    FROM public.owed_rows_in(batch.record_id)
+    FROM public.owed_rows_in(batch.ledger_id)
     -- As a subquery, this test runs once and can skip the whole branch. `owed_by @> batch.id` implies the two
     -- comparisons before it, which are there because an index can use them.
     WHERE (SELECT NOT public.is_batch_of_piece(batch))
@@ -307,7 +307,7 @@ LANGUAGE sql STABLE AS $$
       AND owed_by @> batch.id
       -- The watermark of a new ledger starts at 1970, so that ledger finds the owed rows of a retired one again. A
       -- retired ledger therefore owes only the rows that are missing from the query.
-      AND (is_missing OR (SELECT retired_at IS NULL FROM public.row_records WHERE id = batch.record_id))
+      AND (is_missing OR (SELECT retired_at IS NULL FROM public.ledgers WHERE id = batch.ledger_id))
     UNION ALL
     SELECT *, false
     FROM public.owed_rows_of_piece(batch)
@@ -321,13 +321,13 @@ LANGUAGE sql STABLE AS $$
       AND NOT ((SELECT public.may_repeat_found_file(batch)) AND public.is_held_by_found_file(key, batch))
       AND (
           SELECT retired_at IS NULL AND NOT isempty(public.rows_to_owe_again(batch))
-          FROM public.row_records
-          WHERE id = batch.record_id
+          FROM public.ledgers
+          WHERE id = batch.ledger_id
       )
 $$;
 COMMENT ON FUNCTION rows_owed_by IS
     'Returns the rows that a batch has found, and that are neither delivered nor in its own waiting file. The same key '
-    'may be returned twice. `why` is row_debts.why, or missing. `is_carried` means that the row is in another batch '
+    'may be returned twice. `why` is owed_rows.why, or missing. `is_carried` means that the row is in another batch '
     'that may still arrive, and `is_surplus` that this batch left it for a later file.';
 
 CREATE FUNCTION batch_has_arrived(batch row_batches) RETURNS boolean
@@ -355,8 +355,8 @@ GRANT EXECUTE ON FUNCTION batch_has_arrived TO waybill_worker;
 
 CREATE FUNCTION is_accounted_for(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN batch.counts_debts
-        AND (SELECT retired_at IS NULL FROM row_records WHERE id = batch.record_id)
+    RETURN batch.tracks_owed_rows
+        AND (SELECT retired_at IS NULL FROM ledgers WHERE id = batch.ledger_id)
         AND (
             batch.built_at IS NOT NULL
             -- If a build broke off, it is unknown which rows it would have found. They are accounted for only if a
@@ -364,7 +364,7 @@ BEGIN
             -- not apply if the query of the active version uses :period_start, which hides older rows.
             OR EXISTS (
                 SELECT FROM row_batches AS later
-                WHERE record_id = batch.record_id
+                WHERE ledger_id = batch.ledger_id
                   AND scope_digest = batch.scope_digest
                   AND id > batch.id
                   AND since <= batch.since
@@ -372,10 +372,10 @@ BEGIN
                   AND batch_has_arrived(later)
             )
                 AND NOT EXISTS (
-                    SELECT FROM row_records AS ledger
+                    SELECT FROM ledgers AS ledger
                     JOIN destination_versions USING (destination_id)
-                    WHERE ledger.id = batch.record_id
-                      AND in_force_since IS NOT NULL
+                    WHERE ledger.id = batch.ledger_id
+                      AND active_since IS NOT NULL
                       AND 'period_start' = ANY (parameters)
                 )
         );
@@ -388,7 +388,7 @@ CREATE FUNCTION owed_rows_of_piece(batch row_batches)
 RETURNS TABLE (key uuid, why text, needs_person boolean, is_carried boolean)
 LANGUAGE plpgsql STABLE ROWS 10 SET enable_seqscan = off AS $$
 BEGIN
-    IF batch.returned_at IS NULL AND NOT batch.was_passed AND NOT batch.has_debts THEN
+    IF batch.returned_at IS NULL AND NOT batch.was_passed AND NOT batch.has_owed_rows THEN
         RETURN;
     END IF;
     -- The owed rows are grouped by the batch that has taken them since, so that its status is computed only once. Those
@@ -399,7 +399,7 @@ BEGIN
     FROM (
         SELECT (owed_row).carried_by, array_agg(owed_row) AS owed_rows
         FROM (
-            SELECT (SELECT stored FROM row_debts AS stored WHERE stored.key = entry.key) AS owed_row
+            SELECT (SELECT stored FROM owed_rows AS stored WHERE stored.key = entry.key) AS owed_row
             FROM row_entries AS entry
             WHERE batch_id = batch.id
             OFFSET 0
@@ -417,7 +417,7 @@ BEGIN
     CROSS JOIN LATERAL (
         SELECT * FROM unnest(owed.owed_rows) WHERE NOT coalesce(position <@ carrying_batch.arrived, false) OFFSET 0
     ) AS one
-    WHERE one.is_missing OR (SELECT retired_at IS NULL FROM row_records WHERE id = batch.record_id);
+    WHERE one.is_missing OR (SELECT retired_at IS NULL FROM ledgers WHERE id = batch.ledger_id);
 END $$;
 COMMENT ON FUNCTION owed_rows_of_piece IS
     'Returns the owed rows of a piece''s batch, for rows_owed_by. It looks them up by their keys, because the batches '
@@ -431,7 +431,7 @@ BEGIN
                    SELECT batch
                    FROM row_batches AS batch
                    -- A delivered piece can owe rows only if its batch has one of these two marks.
-                   WHERE job_id = piece.id AND (piece.status <> 'Completed' OR was_passed OR has_debts)
+                   WHERE job_id = piece.id AND (piece.status <> 'Completed' OR was_passed OR has_owed_rows)
                    OFFSET 0
                ) AS piece_batch
         WHERE piece_of = of_run AND EXISTS (SELECT FROM rows_owed_by(batch) OFFSET 0)

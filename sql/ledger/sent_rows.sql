@@ -215,9 +215,9 @@ BEGIN
                 WHEN job.resends IS NULL OR ledger.send = 'changes' THEN 'unrecorded'
             END
         )
-        FROM row_records AS ledger
+        FROM ledgers AS ledger
         LEFT JOIN rows_in_file_of(job) AS in_file
-            ON ledger.id = (SELECT record_id FROM row_batches WHERE id = in_file.batch_id)
+            ON ledger.id = (SELECT ledger_id FROM row_batches WHERE id = in_file.batch_id)
         WHERE ledger.destination_id = job.destination_id AND ledger.retired_at IS NULL AND ledger.send <> 'all'
     );
 END $$;
@@ -233,7 +233,7 @@ CREATE FUNCTION obstacle_of_rows(of_batch bigint, positions int4multirange, is_r
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
-    send_rule text := (SELECT send FROM row_records WHERE id = batch.record_id);
+    send_rule text := (SELECT send FROM ledgers WHERE id = batch.ledger_id);
 BEGIN
     IF send_rule = 'all' THEN
         RETURN NULL;
@@ -262,7 +262,7 @@ BEGIN
     -- This batch may have taken rows that were owed again, and whose first file has turned up since. The cheap test for
     -- any such file comes first, so that the rows are rarely compared.
     ELSIF EXISTS (
-        SELECT FROM row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at AND id <> of_batch
+        SELECT FROM row_batches WHERE ledger_id = batch.ledger_id AND revived_at > batch.began_at AND id <> of_batch
     ) THEN
         RETURN CASE WHEN EXISTS (
             SELECT FROM row_entries AS entry, active_entries_of_row(entry.key) AS other
@@ -285,7 +285,7 @@ CREATE FUNCTION row_conditions(job export_jobs, rules jsonb) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     has_notes boolean := EXISTS (SELECT FROM source_notes WHERE destination_id = job.destination_id)
-        OR EXISTS (SELECT FROM query_checks WHERE destination_id = job.destination_id AND fault IS NOT NULL);
+        OR EXISTS (SELECT FROM query_checks WHERE destination_id = job.destination_id AND error IS NOT NULL);
     -- A ledger or an approval is valid for only one receiver.
     needs_one_receiver boolean := rules ? 'rows' OR rules @> '{"keeping": {"approval": true}}';
     -- These are the versions of the destination that a worker serves without some of the required protection.
@@ -297,7 +297,7 @@ BEGIN
     END IF;
     SELECT * INTO active
     FROM destination_versions
-    WHERE destination_id = job.destination_id AND in_force_since IS NOT NULL;
+    WHERE destination_id = job.destination_id AND active_since IS NOT NULL;
     RETURN jsonb_build_object(
         'queries', coalesce(rules #> '{rows,queries}', '{}'),
         'query_digest', active.query_digest,
@@ -332,7 +332,7 @@ DECLARE
 BEGIN
     -- This lock prevents a race with a review, which makes rows owed again. Either the review waits and then sees that
     -- this job is being sent, or it has committed before the next statement checks the rows.
-    PERFORM FROM row_records WHERE destination_id = this_job.destination_id AND retired_at IS NULL
+    PERFORM FROM ledgers WHERE destination_id = this_job.destination_id AND retired_at IS NULL
     ORDER BY id FOR SHARE;
     IF FOUND OR this_job.resends IS NOT NULL THEN
         obstacle := coalesce(why_rows_wait(this_job.destination_id), obstacle_of_rows_in(this_job));
@@ -346,7 +346,7 @@ COMMENT ON FUNCTION guard_rows IS
     'since, or is waiting for a person''s decision.';
 
 CREATE FUNCTION filters_sent_rows(of_ledger integer) RETURNS boolean LANGUAGE sql STABLE
-    RETURN (SELECT send <> 'all' FROM public.row_records WHERE id = of_ledger);
+    RETURN (SELECT send <> 'all' FROM public.ledgers WHERE id = of_ledger);
 COMMENT ON FUNCTION filters_sent_rows IS
     'True if a ledger keeps rows that were already sent out of later files. Under send = "all" every file has all rows '
     'of the query, so marking a row to be sent again would change nothing.';

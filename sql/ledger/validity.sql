@@ -10,7 +10,7 @@
 CREATE FUNCTION why_rows_wait(destination uuid) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    RETURN (SELECT wait FROM row_records AS ledger, why_ledger_waits(ledger) AS wait
+    RETURN (SELECT wait FROM ledgers AS ledger, why_ledger_waits(ledger) AS wait
             WHERE destination_id = destination AND retired_at IS NULL AND send <> 'all' AND wait IS NOT NULL
             ORDER BY wait <> 'restored', wait = 'first_file', wait = 'earlier_files', wait LIMIT 1);
 END $$;
@@ -21,7 +21,7 @@ COMMENT ON FUNCTION why_rows_wait IS
 GRANT EXECUTE ON FUNCTION why_rows_wait TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION why_ledger_waits(ledger row_records) RETURNS text LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION why_ledger_waits(ledger ledgers) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN CASE WHEN NOT history_is_known(NULL, ledger.known_system, ledger.known_timeline, true) THEN 'restored'
                 WHEN ledger.receiver <> active_receiver(ledger.destination_id) THEN 'other_receiver'
@@ -34,7 +34,7 @@ COMMENT ON FUNCTION why_ledger_waits IS
     'database was restored or has failed over. other_receiver: the destination delivers to another account or folder. '
     'earlier_files: the ledger may lack rows that were sent or written off. first_file: the ledger is new, and a '
     'scheduled job has found rows that nobody has decided about. Any other code is a question that a person '
-    'has yet to answer (row_records.question). other_source: the query reads another database. other_key_type: the '
+    'has yet to answer (ledgers.question). other_source: the query reads another database. other_key_type: the '
     'key''s columns have other types. takeover: this destination may replace an earlier one. purged: a new scope, or a '
     'query that has lost its watermark, could select rows that were sent and then purged from the ledger.';
 
@@ -42,7 +42,7 @@ CREATE FUNCTION active_receiver(destination uuid) RETURNS text LANGUAGE plpgsql 
 BEGIN
     RETURN (
         SELECT receiver FROM public.destination_versions
-        WHERE destination_id = destination AND in_force_since IS NOT NULL
+        WHERE destination_id = destination AND active_since IS NOT NULL
     );
 END $$;
 COMMENT ON FUNCTION active_receiver IS

@@ -14,14 +14,14 @@ BEGIN
     -- which writes nothing, thus gets the same result as a build.
     SELECT coalesce(min(began_at), 'infinity') INTO first_unsettled
     FROM row_batches AS batch, status_of_batch(batch) AS present
-    WHERE record_id = of_ledger AND (batch.is_open OR batch.held <> applied) AND (rows_taken > 0 OR built_at IS NULL)
+    WHERE ledger_id = of_ledger AND (batch.is_open OR batch.held <> applied) AND (rows_taken > 0 OR built_at IS NULL)
       AND (present.is_open OR NOT applied * int4multirange(int4range(0, rows_read)) <@ present.held);
     SELECT (batch).covers_until
     INTO latest
     FROM (
         SELECT batch
         FROM row_batches AS batch
-        WHERE record_id = of_ledger
+        WHERE ledger_id = of_ledger
           AND scope_digest = scope
           AND covers_until < first_unsettled
           -- A batch that was still reading when the unsettled one began may have left rows to it. A batch without
@@ -49,15 +49,15 @@ BEGIN
     SELECT min(since)
     INTO owed_since
     FROM row_batches AS origin
-    WHERE record_id = of_ledger
-      AND has_debts
+    WHERE ledger_id = of_ledger
+      AND has_owed_rows
       AND scope_digest = scope
       AND EXISTS (
           SELECT FROM owed_rows_in(of_ledger) WHERE batch_id = origin.id AND why NOT IN ('late', 'unsure') OFFSET 0
       );
     -- A withdrawn row must be found if it comes back. If no daily balance does that, each build reads back far enough.
     IF withdrawn IS NOT NULL
-       AND NOT is_balanced_daily((SELECT destination_id FROM row_records WHERE id = of_ledger))
+       AND NOT is_balanced_daily((SELECT destination_id FROM ledgers WHERE id = of_ledger))
     THEN
         owed_since := least(owed_since, withdrawn);
     END IF;
@@ -75,8 +75,8 @@ BEGIN
     RETURN (
         SELECT min(since)
         FROM row_batches AS origin
-        WHERE record_id = of_ledger
-          AND has_debts
+        WHERE ledger_id = of_ledger
+          AND has_owed_rows
           AND scope_digest = scope
           AND since > 'epoch'
           AND EXISTS (
@@ -95,14 +95,14 @@ BEGIN
         SELECT coalesce(
             (rules #>> '{rows,balance_seconds}')::bigint > 0,
             rules @? '$.rows.queries.*.created' OR EXISTS (
-                SELECT FROM row_records AS ledger
+                SELECT FROM ledgers AS ledger
                 WHERE destination_id = destination
                   AND retired_at IS NULL
                   AND send <> 'all'
                   -- Before the first build, a skip may already have advanced the watermark.
                   AND coalesce(
                       last_lower_bound(ledger.id, NULL) <> 'none',
-                      EXISTS (SELECT FROM row_batches WHERE record_id = ledger.id AND covers_until IS NOT NULL)
+                      EXISTS (SELECT FROM row_batches WHERE ledger_id = ledger.id AND covers_until IS NOT NULL)
                   )
             ),
             false
@@ -118,7 +118,7 @@ COMMENT ON FUNCTION is_balanced_daily IS
 CREATE FUNCTION rewind_watermark(batch row_batches) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     UPDATE row_batches SET covers_until = NULL
-    WHERE record_id = batch.record_id AND coalesce(built_at, 'infinity') >= batch.began_at AND covers_until IS NOT NULL;
+    WHERE ledger_id = batch.ledger_id AND coalesce(built_at, 'infinity') >= batch.began_at AND covers_until IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION rewind_watermark IS
     'Moves the watermark back to before a batch, so that the query returns its rows again. It is for a batch whose '
@@ -133,7 +133,7 @@ BEGIN
         SELECT batch_id, min((SELECT min(horizon) FROM row_batches WHERE id IN (batch_id, seen_by))) AS horizon,
                bool_or((SELECT lower_bound = 'period' FROM row_batches WHERE id = seen_by)) AS is_of_periods
         FROM (
-            SELECT DISTINCT batch_id, seen_by FROM row_debts WHERE key = ANY (keys) AND why IN ('late', 'unsure')
+            SELECT DISTINCT batch_id, seen_by FROM owed_rows WHERE key = ANY (keys) AND why IN ('late', 'unsure')
         ) AS late_row
         GROUP BY batch_id
     ) AS balance
@@ -148,20 +148,20 @@ BEGIN
     RETURN (
         SELECT make_interval(secs => (rules #>> '{rows,keep_seconds}')::float8)
         FROM destinations
-        WHERE id = (SELECT destination_id FROM row_records WHERE id = of_ledger)
+        WHERE id = (SELECT destination_id FROM ledgers WHERE id = of_ledger)
     );
 END $$;
 COMMENT ON FUNCTION keep_rows IS
     'Returns how long a ledger keeps its entries before a purge may delete them, or null if it keeps them forever.';
 
-CREATE FUNCTION earliest_safe_watermark(ledger row_records) RETURNS timestamptz LANGUAGE sql STABLE
+CREATE FUNCTION earliest_safe_watermark(ledger ledgers) RETURNS timestamptz LANGUAGE sql STABLE
     RETURN (ledger).purged_until + (statement_timestamp() - (ledger).purged_until) / 2;
 COMMENT ON FUNCTION earliest_safe_watermark IS
     'Returns the earliest :delivered_until with which a row that the ledger lacks can be taken as unsent. With an '
     'earlier one, the query may return rows that were sent and then purged from the ledger. The result lies halfway '
     'between the purged time and now, because the query subtracts its own lookback. Null if nothing was purged.';
 
-CREATE FUNCTION may_read_purged_rows(ledger row_records, scope bytea) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION may_read_purged_rows(ledger ledgers, scope bytea) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN ledger.purged_until IS NOT NULL
         AND ledger.send <> 'all'
@@ -183,7 +183,7 @@ BEGIN
             'none'
         )
         FROM row_batches
-        WHERE record_id = of_ledger
+        WHERE ledger_id = of_ledger
           AND (is_whole OR (kind = 'skip' AND lower_bound IS NOT NULL))
           AND (scope IS NULL OR scope_digest = scope)
         ORDER BY id DESC LIMIT 1
@@ -193,13 +193,13 @@ COMMENT ON FUNCTION last_lower_bound IS
     'Returns row_batches.lower_bound of the last complete build of a scope or, if `scope` is null, of the ledger. Null '
     'if there was no such build.';
 
-CREATE FUNCTION stop_if_bound_is_lost(ledger row_records, scope bytea, query_run jsonb) RETURNS boolean
+CREATE FUNCTION stop_if_bound_is_lost(ledger ledgers, scope bytea, query_run jsonb) RETURNS boolean
 LANGUAGE plpgsql AS $$
 BEGIN
     IF ledger.purged_until IS NULL OR ledger.send = 'all' OR query_run ->> 'lower_bound' IS DISTINCT FROM 'none' THEN
         RETURN false;
     END IF;
-    UPDATE row_records
+    UPDATE ledgers
     SET question = 'purged', question_about = 'unbounded ' || encode(scope, 'hex')
     WHERE id = ledger.id AND coalesce(last_lower_bound(id, scope), last_lower_bound(id, NULL)) <> 'none';
     RETURN FOUND;

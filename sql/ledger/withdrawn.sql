@@ -5,14 +5,14 @@
 -- however old it is by then. The exception is a row marked `needs_decision`, which was already late or may have been
 -- sent since. If that comes back beyond the lookback, a person decides.
 --
--- Withdrawing a row moves it from `row_debts` to `withdrawn_rows`. A caller that changes these rows must hold the lock
+-- Withdrawing a row moves it from `owed_rows` to `withdrawn_rows`. A caller that changes these rows must hold the lock
 -- on their ledger.
 
 CREATE FUNCTION withdraw_rows(keys uuid[]) RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
-    -- This comes first because it reads `row_debts`. It lets withdrawn_since reach back to the late rows too.
+    -- This comes first because it reads `owed_rows`. It lets withdrawn_since reach back to the late rows too.
     PERFORM extend_lookback_for(keys);
-    WITH ended AS (DELETE FROM row_debts WHERE key = ANY (keys) RETURNING *),
+    WITH ended AS (DELETE FROM owed_rows WHERE key = ANY (keys) RETURNING *),
     remembered AS (
         INSERT INTO withdrawn_rows (key, batch_id, owed_by, needs_decision)
         -- A row that only balances have found was never owed by a delivery, so it keeps no `owed_by`.
@@ -30,11 +30,11 @@ BEGIN
     PERFORM withdraw_rows(array_agg(key))
     FROM (
         SELECT key
-        FROM row_debts
+        FROM owed_rows
         WHERE batch_id = ANY (ARRAY(
             SELECT id
             FROM row_batches AS origin
-            WHERE record_id = batch.record_id AND has_debts AND kind = 'balance' AND finds_rows_of(batch, origin)
+            WHERE ledger_id = batch.ledger_id AND has_owed_rows AND kind = 'balance' AND finds_rows_of(batch, origin)
               -- The build of a period may have been unable to read back to missed rows that a person has made due.
               AND (batch.period IS NULL OR origin.since > origin.horizon)
         ))
@@ -58,7 +58,7 @@ DECLARE
     found_keys uuid[];
     origins bigint[];
 BEGIN
-    IF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_ledger AND withdrawn_at IS NOT NULL) THEN
+    IF NOT EXISTS (SELECT FROM row_batches WHERE ledger_id = of_ledger AND withdrawn_at IS NOT NULL) THEN
         RETURN NULL;
     END IF;
     WITH ended AS (DELETE FROM withdrawn_rows WHERE key = ANY (keys) RETURNING *)
@@ -82,7 +82,7 @@ BEGIN
     RETURN (
         SELECT min(since)
         FROM row_batches
-        WHERE record_id = of_ledger
+        WHERE ledger_id = of_ledger
           AND scope_digest = scope
           AND withdrawn_at > statement_timestamp() - interval '1 year'
     );

@@ -37,9 +37,9 @@ CREATE FUNCTION next_counts(
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     zone text := (SELECT coalesce(rules ->> 'time_zone', 'UTC') FROM destinations WHERE id = destination);
-    previous turns := (
+    previous order_positions := (
         SELECT one
-        FROM turns AS one
+        FROM order_positions AS one
         WHERE destination_id = destination AND serial IS NOT NULL
         ORDER BY position DESC LIMIT 1
     );
@@ -59,7 +59,7 @@ BEGIN
             SELECT day_serial + (size_of_delivery(original_job_id)).files
             FROM (
                 SELECT *
-                FROM turns
+                FROM order_positions
                 WHERE destination_id = destination AND counted_on = of_date AND serial IS NOT NULL
                 ORDER BY position DESC LIMIT 1
             ) AS latest

@@ -63,13 +63,14 @@ GRANT EXECUTE ON FUNCTION serial_day_in_doubt TO PUBLIC;
 CREATE FUNCTION numbered_deliveries(destination uuid)
 RETURNS TABLE(job uuid, delivery_key text, serial bigint, is_open boolean, is_fixed boolean, in_doubt boolean)
 LANGUAGE sql STABLE AS $$
-    SELECT original.id, original.delivery_key, turn.serial,
-           turn.released_by IS NULL AND original.purged_at IS NULL AND NOT key.delivered, key.delivered OR key.has_file,
+    SELECT original.id, original.delivery_key, own_position.serial,
+           own_position.released_by IS NULL AND original.purged_at IS NULL AND NOT key.delivered,
+           key.delivered OR key.has_file,
            -- A piece's number is never freed for reuse (see add_pieces), so it is never in doubt.
            original.piece_of IS NULL
                AND NOT public.history_is_known(NULL, original.known_system, original.known_timeline, true)
-    FROM public.turns AS turn
-    JOIN public.export_jobs AS original ON original.id = turn.original_job_id
+    FROM public.order_positions AS own_position
+    JOIN public.export_jobs AS original ON original.id = own_position.original_job_id
     CROSS JOIN LATERAL (
         SELECT bool_or(status = 'Completed') AS delivered,
                bool_or(
@@ -80,13 +81,13 @@ LANGUAGE sql STABLE AS $$
         FROM public.export_jobs
         WHERE tenant_id = original.tenant_id AND delivery_key = original.delivery_key
     ) AS key
-    WHERE turn.destination_id = destination AND turn.serial IS NOT NULL
+    WHERE own_position.destination_id = destination AND own_position.serial IS NOT NULL
 $$;
 COMMENT ON FUNCTION numbered_deliveries IS
     'The deliveries that have a serial number, each by its original job. is_open: it may still be sent, because it is '
-    'not delivered or purged, and nobody has let later deliveries pass it (turns.released_by). is_fixed: it cannot get '
-    'another number, because a file with this one is being built, is kept, or was authorized to be sent. in_doubt: it '
-    'got the number before a restore, so another file may have had it since.';
+    'not delivered or purged, and nobody has let later deliveries pass it (order_positions.released_by). '
+    'is_fixed: it cannot get another number, because a file with this one is being built, is kept, or was authorized '
+    'to be sent. in_doubt: it got the number before a restore, so another file may have had it since.';
 GRANT EXECUTE ON FUNCTION numbered_deliveries TO PUBLIC;
 
 CREATE FUNCTION number_was_refused(original uuid) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -131,10 +132,10 @@ BEGIN
     confirmed_round := coalesce((SELECT in_round FROM highest_serial(destination, days)), confirmed_round);
     above_confirmed := ARRAY(
         SELECT original_job_id
-        FROM turns AS turn
+        FROM order_positions AS own_position
         WHERE destination_id = destination
           AND round = confirmed_round
-          AND turn.serial > confirmed
+          AND own_position.serial > confirmed
           AND (days IS NULL OR day = ANY (days))
     );
     -- Some partners do not count a file that they have refused, and expect its number again.
@@ -142,8 +143,8 @@ BEGIN
     refused := ARRAY(
         SELECT original_job_id
         FROM (
-            SELECT original_job_id FROM turns AS turn WHERE original_job_id = ANY (above_confirmed)
-            ORDER BY turn.serial DESC LIMIT 1000
+            SELECT original_job_id FROM order_positions AS own_position WHERE original_job_id = ANY (above_confirmed)
+            ORDER BY own_position.serial DESC LIMIT 1000
         ) AS highest
         WHERE number_was_refused(original_job_id)
     );
@@ -157,7 +158,7 @@ BEGIN
     END IF;
     RETURN QUERY
     SELECT 'undecided', one.job, one.delivery_key, one.serial, one.is_fixed
-    FROM numbered_deliveries(destination) AS one JOIN turns ON original_job_id = one.job
+    FROM numbered_deliveries(destination) AS one JOIN order_positions ON original_job_id = one.job
     WHERE one.job <> ALL (above_confirmed) AND one.is_open
       AND CASE WHEN one.job = ANY (renumber) THEN one.is_fixed
                ELSE one.in_doubt AND one.job <> ALL (keep) AND (days IS NULL OR day = ANY (days)) END
@@ -167,7 +168,7 @@ BEGIN
     END IF;
     -- Free the numbers and names of the refused deliveries. Other files will get them, so these deliveries cannot be
     -- retried under their keys. Setting `released_by` prevents that.
-    UPDATE turns
+    UPDATE order_positions
     SET serial = NULL, released_by = coalesce(released_by, 'the person who freed its serial number')
     WHERE original_job_id = ANY (refused);
     -- A name that is `reused` passes to the next delivery anyway.
@@ -187,7 +188,7 @@ BEGIN
       );
     -- These deliveries take a new number with their next claim.
     RETURN QUERY
-    UPDATE turns SET serial = NULL FROM numbered_deliveries(destination) AS one
+    UPDATE order_positions SET serial = NULL FROM numbered_deliveries(destination) AS one
     WHERE original_job_id = one.job AND one.is_open AND one.job = ANY (above_confirmed || renumber)
     RETURNING NULL::text, one.job, one.delivery_key, one.serial, one.is_fixed;
     IF days IS NOT NULL THEN

@@ -55,7 +55,7 @@ LANGUAGE sql STABLE AS $$
     FROM unnest(days) AS one (day),
          LATERAL (
              SELECT round, serial
-             FROM public.turns
+             FROM public.order_positions
              WHERE destination_id = destination AND day = one.day AND serial IS NOT NULL
              ORDER BY round DESC, serial DESC LIMIT 1
          ) AS highest
@@ -106,7 +106,7 @@ BEGIN
     -- A period never repeats a number. The counter can therefore wrap around only in a period that began above the
     -- first number, which happens when `reset` was added during that period.
     IF EXISTS (
-        SELECT FROM public.turns
+        SELECT FROM public.order_positions
         WHERE destination_id = destination AND day = ANY (days) AND round = in_round - 1 AND serial = number
     ) THEN
         number := NULL;
@@ -117,34 +117,38 @@ COMMENT ON FUNCTION next_serial IS
     'is null if the period has no numbers left. of_day is the result of serial_day for the job.';
 GRANT EXECUTE ON FUNCTION next_serial TO PUBLIC;
 
-CREATE FUNCTION free_serial(turn turns) RETURNS boolean LANGUAGE plpgsql AS $$
+CREATE FUNCTION free_serial(own_position order_positions) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-    days date[] := (SELECT serial_period(rules, turn.day) FROM destinations WHERE id = turn.destination_id);
+    days date[] := (
+        SELECT serial_period(rules, own_position.day) FROM destinations WHERE id = own_position.destination_id
+    );
 BEGIN
-    IF turn.serial IS NULL THEN
+    IF own_position.serial IS NULL THEN
         RETURN false;
-    ELSIF set_has_begun(turn.original_job_id)
+    ELSIF set_has_begun(own_position.original_job_id)
           OR EXISTS (SELECT FROM export_jobs AS original JOIN export_jobs AS job USING (tenant_id, delivery_key)
-                     WHERE original.id = turn.original_job_id
+                     WHERE original.id = own_position.original_job_id
                        -- If a file with this name was already on the server, the partner has seen the number, whoever
                        -- wrote that file.
                        AND ((arrival_of(job)).arrival <> 'never' OR job.failure_reason = 'FinalNameOccupied')) THEN
-        -- The number stays used. A period's used numbers are normally read from `turns`, so if the caller has deleted
-        -- that row, the number is recorded in `spent_serials`.
+        -- The number stays used. A period's used numbers are normally read from `order_positions`, so if the caller has
+        -- deleted that row, the number is recorded in `spent_serials`.
         INSERT INTO spent_serials AS spent
-        SELECT turn.destination_id, turn.day, turn.round, turn.serial, false
-        WHERE days IS NOT NULL AND NOT EXISTS (SELECT FROM turns WHERE original_job_id = turn.original_job_id)
+        SELECT own_position.destination_id, own_position.day, own_position.round, own_position.serial, false
+        WHERE days IS NOT NULL
+          AND NOT EXISTS (SELECT FROM order_positions WHERE original_job_id = own_position.original_job_id)
         ON CONFLICT (destination_id, day) DO UPDATE SET round = excluded.round, through = excluded.through
         WHERE (spent.round, spent.through) < (excluded.round, excluded.through);
         RETURN false;
     ELSIF EXISTS (
-        SELECT FROM highest_serial(turn.destination_id, days) WHERE (in_round, number) > (turn.round, turn.serial)
+        SELECT FROM highest_serial(own_position.destination_id, days)
+        WHERE (in_round, number) > (own_position.round, own_position.serial)
     )
        OR EXISTS (
            SELECT FROM spent_serials
-           WHERE destination_id = turn.destination_id
+           WHERE destination_id = own_position.destination_id
              AND day = ANY (days)
-             AND (round, through) = (turn.round, turn.serial)
+             AND (round, through) = (own_position.round, own_position.serial)
        )
     THEN
         -- The period has used a higher number, or this number is recorded as spent.
@@ -152,16 +156,17 @@ BEGIN
     END IF;
     UPDATE serial_numbers
     SET last = last - 1
-    WHERE destination_id = turn.destination_id
-      AND (round, last) = (turn.round, turn.serial)
+    WHERE destination_id = own_position.destination_id
+      AND (round, last) = (own_position.round, own_position.serial)
       AND coalesce(spent_through < last, true);
-    -- With `reset`, the next number is read from the period's rows of `turns`, so the counter need not have moved.
+    -- With `reset`, the next number is read from the period's rows of `order_positions`, so the counter need not have
+    -- moved.
     RETURN FOUND OR days IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION free_serial IS
     'Frees a delivery''s serial number for the next job, and returns whether it did. Only the latest number can be '
     'freed, and only if no file with it may have arrived and it is not recorded as spent. The caller must delete the '
-    'row of turns, or clear its number.';
+    'row of order_positions, or clear its number.';
 
 CREATE FUNCTION sync_counter_reset() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
@@ -180,9 +185,10 @@ BEGIN
     IF today IS NOT NULL THEN
         -- `reset` was added. Give recent deliveries their dates, so that periods which have begun continue from the
         -- numbers that they have used. No period is longer than a year, so 400 days are enough.
-        UPDATE turns SET day = serial_day(earlier_rules, coalesce(job.occurrence, job.created_at))
+        UPDATE order_positions SET day = serial_day(earlier_rules, coalesce(job.occurrence, job.created_at))
         FROM export_jobs AS job
-        WHERE job.id = original_job_id AND turns.destination_id = NEW.id AND day IS NULL AND serial IS NOT NULL
+        WHERE job.id = original_job_id AND order_positions.destination_id = NEW.id AND day IS NULL
+          AND serial IS NOT NULL
           AND job.created_at > clock_timestamp() - interval '400 days';
         -- With `reset`, spent numbers are recorded for each period, so move the counter's to today's period.
         INSERT INTO spent_serials
@@ -206,7 +212,7 @@ BEGIN
                         greatest(
                             (
                                 SELECT max(day)
-                                FROM turns
+                                FROM order_positions
                                 WHERE destination_id = NEW.id AND day IS NOT NULL AND serial IS NOT NULL
                             ),
                             (SELECT max(day) FROM spent_serials WHERE destination_id = NEW.id)
@@ -242,7 +248,7 @@ WHERE enabled
           OR time_in_names(
               (
                   SELECT original_job_id
-                  FROM turns
+                  FROM order_positions
                   WHERE destination_id = destinations.id
                     AND day IS NULL
                     AND round = next.in_round

@@ -24,7 +24,7 @@ BEGIN
         SELECT FROM public.scheduled_jobs AS scheduled, public.destination_versions AS active
         WHERE scheduled.job_id = coalesce(job.replaces_job_id, job.id)
           AND active.destination_id = job.destination_id
-          AND active.in_force_since IS NOT NULL
+          AND active.active_since IS NOT NULL
           AND without_period ?& active.parameters
     ) THEN
         RETURN without_period;

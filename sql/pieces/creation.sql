@@ -136,8 +136,8 @@ BEGIN
     SET batch_id = piece_batches[width_bucket(position, starts)],
         position = position - starts[width_bucket(position, starts)]
     WHERE batch_id = run_batch AND position >= starts[1] AND position < until;
-    IF EXISTS (SELECT FROM row_debts WHERE carried_by = run_batch) THEN
-        UPDATE row_debts
+    IF EXISTS (SELECT FROM owed_rows WHERE carried_by = run_batch) THEN
+        UPDATE owed_rows
         SET carried_by = piece_batches[width_bucket(position, starts)],
             position = position - starts[width_bucket(position, starts)]
         -- Without `+ 0`, the index on `carried_by` would be used to read all owed rows of the run for each call.
@@ -175,7 +175,7 @@ BEGIN
         RETURN obstacle;
     END IF;
     -- Lock the destination's ledgers, so that the rows cannot change between the check and the move.
-    PERFORM FROM row_records
+    PERFORM FROM ledgers
     WHERE destination_id = this_job.destination_id AND retired_at IS NULL
     ORDER BY id
     FOR NO KEY UPDATE;
@@ -226,18 +226,20 @@ BEGIN
             piece.job, piece.upload_id, piece.clear_upload_id, piece.name, piece.row_count, piece.is_encrypted, true,
             keep_for, false, piece.serial
         );
-        INSERT INTO turns (original_job_id, destination_id, serial, round, counted_on, day_serial, rows_before)
+        INSERT INTO order_positions (
+            original_job_id, destination_id, serial, round, counted_on, day_serial, rows_before
+        )
         SELECT piece.job, destination_id, piece.serial, round, counts.*
         FROM serial_numbers, next_counts(destination_id, time_in_names(of_job), piece.serial) AS counts
         WHERE destination_id = this_job.destination_id AND piece.serial IS NOT NULL;
         -- The piece's batch copies the facts of the build. Its rows are owed again if the file does not arrive, and it
         -- needs attention if the builder has dropped some.
         INSERT INTO row_batches (
-            record_id, kind, job_id, attempt_id, send, began_at, built_at, scope_digest, since, counts_debts,
-            period_end, source_time, rows_read, rows_taken, rows_dropped, has_debts, latest_creation
+            ledger_id, kind, job_id, attempt_id, send, began_at, built_at, scope_digest, since, tracks_owed_rows,
+            period_end, source_time, rows_read, rows_taken, rows_dropped, has_owed_rows, latest_creation
         )
         VALUES (
-            run_batch.record_id, 'file', piece.job, attempt, run_batch.send, run_batch.began_at, run_batch.built_at,
+            run_batch.ledger_id, 'file', piece.job, attempt, run_batch.send, run_batch.began_at, run_batch.built_at,
             run_batch.scope_digest, run_batch.since, true, run_batch.period_end, run_batch.source_time,
             piece."end" - piece.start, piece.taken, piece.dropped, piece.dropped > 0, run_batch.latest_creation
         )

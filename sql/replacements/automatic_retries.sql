@@ -17,15 +17,15 @@ COMMENT ON FUNCTION was_canceled IS
 GRANT EXECUTE ON FUNCTION was_canceled TO waybill_api, waybill_corrector, waybill_reader, waybill_reconciler,
     waybill_recovery, waybill_worker;
 
-CREATE FUNCTION automatic_retry_outlook(failed export_jobs) RETURNS TABLE(standing_order bigint, verdict text)
+CREATE FUNCTION automatic_retry_outlook(failed export_jobs) RETURNS TABLE(setting bigint, verdict text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    active standing_orders;
+    active automatic_retries;
 BEGIN
     IF failed.status <> 'Failed' OR failed.purged_at IS NOT NULL THEN
         RETURN;
     END IF;
-    SELECT * INTO active FROM standing_orders WHERE destination_id = failed.destination_id ORDER BY id DESC LIMIT 1;
+    SELECT * INTO active FROM automatic_retries WHERE destination_id = failed.destination_id ORDER BY id DESC LIMIT 1;
     IF coalesce(active.times, 0) = 0
        OR is_retired(failed.destination_id)
        OR EXISTS (
@@ -35,21 +35,21 @@ BEGIN
     THEN
         RETURN;
     END IF;
-    standing_order := active.id;
+    setting := active.id;
     -- A setting covers only jobs that fail after it was made, which is shown by a later event of the job other than a
     -- mere observation (DeliveryEvidence). A failure under an earlier setting stays covered when the setting changes,
     -- unless a restore lies in between, or one of the settings since then allowed no further retry of this delivery.
     IF NOT EXISTS (
-        SELECT FROM standing_orders AS setting
+        SELECT FROM automatic_retries AS earlier
         JOIN export_attempt_events AS event
-            ON event.job_id = failed.id AND event.kind <> 'DeliveryEvidence' AND event.recorded_at > setting.recorded_at
-        WHERE setting.destination_id = failed.destination_id
+            ON event.job_id = failed.id AND event.kind <> 'DeliveryEvidence' AND event.recorded_at > earlier.recorded_at
+        WHERE earlier.destination_id = failed.destination_id
           AND (
-              setting.id = active.id
+              earlier.id = active.id
               OR NOT EXISTS (
-                  SELECT FROM standing_orders AS later
-                  WHERE later.destination_id = setting.destination_id
-                    AND later.id >= setting.id
+                  SELECT FROM automatic_retries AS later
+                  WHERE later.destination_id = earlier.destination_id
+                    AND later.id >= earlier.id
                     AND (
                         (later.known_system, later.known_timeline) <> (active.known_system, active.known_timeline)
                         OR later.times <= (
@@ -81,7 +81,7 @@ BEGIN
         WHERE key.tenant_id = failed.tenant_id AND key.delivery_key = failed.delivery_key AND removed_at IS NOT NULL
     )
        OR EXISTS (
-           SELECT FROM turns
+           SELECT FROM order_positions
            WHERE original_job_id = coalesce(failed.replaces_job_id, failed.id) AND released_by IS NOT NULL
        )
        OR (
@@ -127,7 +127,7 @@ GRANT EXECUTE ON FUNCTION automatic_retry_outlook TO waybill_api, waybill_correc
 CREATE FUNCTION pending_automatic_retry(job export_jobs) RETURNS bigint LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (
-        SELECT standing_order
+        SELECT setting
         FROM public.automatic_retry_outlook(job)
         WHERE verdict IN ('due', 'held', 'waits_for_newer')
     );
@@ -137,7 +137,7 @@ COMMENT ON FUNCTION pending_automatic_retry IS
 GRANT EXECUTE ON FUNCTION pending_automatic_retry TO PUBLIC;
 
 CREATE FUNCTION create_automatic_retries(max_count integer)
-RETURNS TABLE (job uuid, replaces uuid, standing_order bigint)
+RETURNS TABLE (job uuid, replaces uuid, setting bigint)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     candidate export_jobs;
@@ -149,7 +149,7 @@ BEGIN
         SELECT failed.*
         FROM (
             SELECT DISTINCT ON (destination_id) destination_id, times
-            FROM standing_orders
+            FROM automatic_retries
             ORDER BY destination_id, id DESC
         ) AS active
         JOIN export_jobs AS failed USING (destination_id)
@@ -184,7 +184,7 @@ BEGIN
                    clock_timestamp(), here.system, here.timeline
             FROM export_jobs AS failed
             CROSS JOIN automatic_retry_outlook(failed) AS outlook
-            JOIN standing_orders AS active ON active.id = outlook.standing_order
+            JOIN automatic_retries AS active ON active.id = outlook.setting
             CROSS JOIN database_history() AS here
             WHERE failed.id = candidate.id AND outlook.verdict = 'due'
             ON CONFLICT DO NOTHING
@@ -205,7 +205,7 @@ BEGIN
     RETURN failed.status = 'Failed'
         AND failed.failure_reason IN ('BuildFailed', 'AttemptsExhausted', 'NotDelivered')
         AND NOT EXISTS (
-            SELECT FROM public.turns
+            SELECT FROM public.order_positions
             WHERE original_job_id = coalesce(failed.replaces_job_id, failed.id) AND released_by IS NOT NULL
         )
         AND NOT public.set_has_ended(public.set_of(failed))

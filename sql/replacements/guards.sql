@@ -101,12 +101,12 @@ BEGIN
     END IF;
     SELECT * INTO kept FROM file_for_replacement(NEW.tenant_id, NEW.delivery_key) WHERE NOT NEW.builds_anew;
     -- No replacement is created in these four cases:
-    -- - A person has let later deliveries pass this one in the delivery order (`turns.released_by`).
+    -- - A person has let later deliveries pass this one in the delivery order (`order_positions.released_by`).
     -- - The stored file that it would send was removed.
     -- - It has no kept file, and cannot build one because it is part of a set, a resend or a piece.
     -- - Its set cannot be completed.
     IF (
-        SELECT released_by FROM turns WHERE original_job_id = coalesce(of_set, NEW.replaces_job_id) FOR SHARE
+        SELECT released_by FROM order_positions WHERE original_job_id = coalesce(of_set, NEW.replaces_job_id) FOR SHARE
     ) IS NOT NULL
        OR (
            SELECT removed_at

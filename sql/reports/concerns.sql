@@ -6,9 +6,10 @@
 --
 -- The kinds that end in `_held` wait for a person's confirmation, usually after a database restore. 'serial_held' is
 -- about the last serial number, 'standing_order_held' about an automatic retry, and 'rows_held' about a ledger
--- (`row_records`).
+-- (`ledgers`).
 --
--- `why` is an optional detail, either a text or a code that host/operations/src/owed/open_concerns.rs turns into one.
+-- `why` is an optional detail, either a text or a code that host/operations/src/attention/open_concerns.rs turns into
+-- one.
 
 -- Each branch must let the planner push a condition on destination_id down to its first table, so that one tenant's
 -- concerns can be read without evaluating all other destinations. An OFFSET, or a function that covers all
@@ -86,7 +87,7 @@ UNION ALL
 -- A ledger has an open question, such as whether a new source has the same rows. `awaited_confirmations` lists the
 -- reasons that are left out here: a restore, earlier files whose rows the ledger may lack, and a first file.
 SELECT 'rows_question', destination_id, NULL, 'ledger', NULL, NULL
-FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL AND send <> 'all') AS keyed,
+FROM (SELECT DISTINCT destination_id FROM ledgers WHERE retired_at IS NULL AND send <> 'all') AS keyed,
      why_rows_wait(destination_id) AS why
 WHERE why NOT IN ('restored', 'earlier_files', 'first_file')
   AND (SELECT enabled FROM destinations WHERE id = destination_id)
@@ -94,17 +95,17 @@ UNION ALL
 -- A batch without a job, such as a balance, has found owed rows that need a decision. `why` is the id of the latest
 -- such batch, so that further rows are announced too. A balance that is still running may yet make its rows due.
 SELECT 'rows_missed', destination_id, NULL, query, latest.id::text, NULL
-FROM row_records AS ledger,
+FROM ledgers AS ledger,
      LATERAL (
          SELECT max(origin.id + 0) AS id
          FROM row_batches AS origin
-         WHERE record_id = ledger.id
-           AND has_debts
+         WHERE ledger_id = ledger.id
+           AND has_owed_rows
            AND job_id IS NULL
            AND (built_at IS NOT NULL OR began_at < statement_timestamp() - interval '30 minutes')
            AND (
                SELECT true
-               FROM row_debts
+               FROM owed_rows
                WHERE batch_id = origin.id
                  AND needs_person
                  -- A row that a later delivery has left on hold or found invalid is part of that delivery's problem.
@@ -121,7 +122,7 @@ FROM row_records AS ledger,
 WHERE retired_at IS NULL AND latest.id IS NOT NULL
 UNION ALL
 -- A check has shown that a query cannot run.
-SELECT 'query_fails', destination_id, NULL, 'next_file', fault, NULL
+SELECT 'query_fails', destination_id, NULL, 'next_file', error, NULL
 FROM query_errors()
 WHERE is_certain AND (SELECT enabled FROM destinations WHERE id = destination_id)
 UNION ALL
@@ -329,7 +330,7 @@ CREATE VIEW awaited_confirmations AS
 SELECT 'standing_order_held'::text AS kind, id AS destination_id, NULL::uuid AS job_id,
        'automatic retry'::text AS subject
 FROM destinations
-WHERE id IN (SELECT destination_id FROM standing_orders) AND automatic_retry_in_recovery_mode(id)
+WHERE id IN (SELECT destination_id FROM automatic_retries) AND automatic_retry_in_recovery_mode(id)
 UNION ALL
 -- The contract lets each file overwrite our previous one (`overwrites_last`), but a file that Waybill did not send
 -- occupies the name. `adopted_by` is a person who has allowed Waybill to replace it. `overtaken` means that a later job
@@ -343,7 +344,7 @@ WHERE destination.contract ->> 'overwrites_last' IS NOT NULL AND file.adopted_by
 UNION ALL
 -- The ledger may lack sent rows, because it is new, was restored, or does not know some files.
 SELECT 'rows_held', destination_id, NULL, why
-FROM (SELECT DISTINCT destination_id FROM row_records WHERE retired_at IS NULL) AS keyed,
+FROM (SELECT DISTINCT destination_id FROM ledgers WHERE retired_at IS NULL) AS keyed,
      why_rows_wait(destination_id) AS why
 WHERE why IN ('restored', 'earlier_files', 'first_file')
   AND (why = 'restored' OR (SELECT enabled FROM destinations WHERE id = destination_id))

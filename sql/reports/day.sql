@@ -13,7 +13,7 @@ RETURNS TABLE (state text) LANGUAGE sql STABLE AS $$
             OR EXISTS (SELECT FROM public.problems WHERE tenant_id = tenant AND delivery_key = of_key)
             -- Its import at the partner's API may have failed.
             OR of_job IN (SELECT job_id FROM public.unread_results)
-            OR of_job IN (SELECT job_id FROM public.row_batches WHERE has_debts AND job_id IS NOT NULL) THEN NULL
+            OR of_job IN (SELECT job_id FROM public.row_batches WHERE has_owed_rows AND job_id IS NOT NULL) THEN NULL
         WHEN job_status = 'Completed' THEN 'delivered'
         -- Other files of its run or set may be under way, or may have arrived.
         WHEN (SELECT true FROM public.export_jobs WHERE piece_of = of_job LIMIT 1)

@@ -11,7 +11,7 @@ BEGIN
     IF describe_refusal(job) @> jsonb_build_object('by', entry.actor, 'reason', entry.detail ->> 'reason') THEN
         RETURN 'refusal';
     ELSIF entry.detail #>> '{stated,rows}' IN ('written_off', 'written-off')
-        AND EXISTS (SELECT FROM row_records WHERE destination_id = job.destination_id AND send <> 'all')
+        AND EXISTS (SELECT FROM ledgers WHERE destination_id = job.destination_id AND send <> 'all')
     THEN
         RETURN NULL;
     END IF;

@@ -10,20 +10,20 @@ CREATE FUNCTION rows_awaiting_file(destination uuid) RETURNS jsonb LANGUAGE plpg
 BEGIN
     RETURN (
         WITH waiting AS (
-            SELECT row_ledger.id AS ledger_id, query, batch.scope_digest, batch.kind = 'balance' AS is_found_by_balance,
+            SELECT row_ledger.id AS ledger, query, batch.scope_digest, batch.kind = 'balance' AS is_found_by_balance,
                    min(batch.id) AS first_batch,
                    -- A row waits from when it was last found or became owed again, or its job was canceled.
                    min(greatest(batch.began_at, batch.returned_at, seen.began_at, seen.returned_at,
                                 (SELECT max(recorded_at) FROM cancellation_requests
                                  WHERE tenant_id = job.tenant_id AND job_id = job.id))) AS since
-            FROM row_records AS row_ledger
-            JOIN row_batches AS batch ON record_id = row_ledger.id AND (has_debts OR is_open OR held <> applied)
+            FROM ledgers AS row_ledger
+            JOIN row_batches AS batch ON ledger_id = row_ledger.id AND (has_owed_rows OR is_open OR held <> applied)
             LEFT JOIN export_jobs AS job ON job.id = batch.job_id
             -- At most 1,000 owed rows of a batch are read. A larger backlog is judged by whether it shrinks, which
             -- `backlogs` shows.
             CROSS JOIN LATERAL (
                 SELECT min(seen_by) AS seen_by
-                FROM (SELECT seen_by FROM row_debts
+                FROM (SELECT seen_by FROM owed_rows
                       WHERE batch_id = batch.id AND NOT needs_person AND carried_by IS NULL LIMIT 1000) AS some_rows
             ) AS due
             LEFT JOIN row_batches AS seen ON seen.id = due.seen_by
@@ -38,11 +38,11 @@ BEGIN
             'query', query, 'since', since, 'is_found_by_balance', is_found_by_balance, 'scope', selected.scope,
             'skipped_since', (
                 SELECT began_at FROM row_batches AS file
-                WHERE record_id = ledger_id AND scope_digest = waiting.scope_digest AND rows_taken > 0
+                WHERE ledger_id = ledger AND scope_digest = waiting.scope_digest AND rows_taken > 0
                   -- The search starts at the ledger's first batch with owed rows, because the last skipped export still
                   -- carries the rows that earlier ones owe.
                   AND id >= least(first_batch,
-                                  (SELECT min(id) FROM row_batches WHERE record_id = ledger_id AND has_debts))
+                                  (SELECT min(id) FROM row_batches WHERE ledger_id = ledger AND has_owed_rows))
                   AND id > coalesce(latest.batch, 0)
                   AND CASE WHEN (SELECT skip FROM small_exports WHERE job_id = file.job_id)
                            THEN EXISTS (SELECT FROM rows_owed_by(file) WHERE NOT needs_person) END
@@ -58,13 +58,13 @@ BEGIN
             SELECT array_agg(job_id ORDER BY id DESC) AS jobs, max(id) FILTER (WHERE rows_taken > 0) AS batch,
                    array_agg(CASE WHEN rows_taken >= max_rows THEN rows_left ELSE 0 END ORDER BY id DESC) AS backlogs
             FROM (SELECT * FROM row_batches AS file
-                  WHERE record_id = ledger_id AND scope_digest = waiting.scope_digest AND kind = 'file'
+                  WHERE ledger_id = ledger AND scope_digest = waiting.scope_digest AND kind = 'file'
                     AND batch_has_arrived(file) ORDER BY id DESC LIMIT 2) AS files
         ) AS latest, LATERAL (
             -- The ledger stores only a digest of the scope, so its parameters are taken from the latest delivered job.
             SELECT coalesce(jsonb_object_agg(key, job.scope ->> key), '{}') AS scope
             FROM export_jobs AS job, destination_versions AS version, unnest(parameters) AS key
-            WHERE job.id = latest.jobs[1] AND version.destination_id = destination AND in_force_since IS NOT NULL
+            WHERE job.id = latest.jobs[1] AND version.destination_id = destination AND active_since IS NOT NULL
               AND key NOT IN ('period_start', 'period_end', 'delivered_until') AND job.scope ->> key IS NOT NULL
         ) AS selected);
 END $$;
@@ -130,7 +130,7 @@ BEGIN
         -- the last delivery was skipped although it was not empty.
         'skipped_since', CASE
             WHEN contract ->> 'small' = 'skip' AND NOT EXISTS (
-                SELECT FROM row_records WHERE destination_id = destination.id AND retired_at IS NULL AND send <> 'all'
+                SELECT FROM ledgers WHERE destination_id = destination.id AND retired_at IS NULL AND send <> 'all'
             ) THEN (
                 SELECT min(greatest(created_at, not_before))
                 FROM export_jobs AS job
@@ -157,13 +157,13 @@ BEGIN
                     ended_at,
                     greatest(
                         first.began_at,
-                        (SELECT max(in_force_since) FROM destination_versions WHERE destination_id = destination.id)
+                        (SELECT max(active_since) FROM destination_versions WHERE destination_id = destination.id)
                     )
                 ))
             )
-            FROM row_records AS ledger
+            FROM ledgers AS ledger
             CROSS JOIN LATERAL (
-                SELECT began_at FROM row_batches WHERE record_id = ledger.id ORDER BY id LIMIT 1
+                SELECT began_at FROM row_batches WHERE ledger_id = ledger.id ORDER BY id LIMIT 1
             ) AS first
             LEFT JOIN row_balances USING (destination_id)
             WHERE destination_id = destination.id
@@ -174,7 +174,7 @@ BEGIN
         ),
         'query_digest', (
             SELECT query_digest FROM destination_versions
-            WHERE destination_id = destination.id AND in_force_since IS NOT NULL
+            WHERE destination_id = destination.id AND active_since IS NOT NULL
         ),
         -- The keys of the newest four jobs that were lost in a restore, and have not been created again. The recovery
         -- has put each into the audit, with its key as `target` and its destination as `owed_to`.
@@ -189,14 +189,14 @@ BEGIN
               -- If the query has no parameters but the tenant and the watermark, the ledger alone selects the rows. Any
               -- later file has then taken the rows of the lost job.
               AND NOT EXISTS (
-                  SELECT FROM row_records AS ledger, LATERAL (
+                  SELECT FROM ledgers AS ledger, LATERAL (
                       SELECT began_at FROM row_batches
-                      WHERE record_id = ledger.id AND kind = 'file' ORDER BY id DESC LIMIT 1
+                      WHERE ledger_id = ledger.id AND kind = 'file' ORDER BY id DESC LIMIT 1
                   ) AS latest
                   WHERE destination_id = destination.id AND send <> 'all' AND latest.began_at > lost.recorded_at
                     AND EXISTS (
                         SELECT FROM destination_versions
-                        WHERE destination_id = destination.id AND in_force_since IS NOT NULL
+                        WHERE destination_id = destination.id AND active_since IS NOT NULL
                           AND parameters <@ '{tenant,delivered_until}'
                     )
               )
@@ -231,16 +231,16 @@ DECLARE
     to_check uuid[] := ARRAY(
         SELECT destination_id
         FROM served_versions JOIN destination_versions USING (destination_id, digest)
-        WHERE destination_id = ANY (wanted) AND in_force_since IS NULL
+        WHERE destination_id = ANY (wanted) AND active_since IS NULL
         UNION
         SELECT jsonb_object_keys(report -> 'refused_protection')::uuid FROM hosts WHERE stopped_at IS NULL
     );
 BEGIN
     RETURN QUERY
     SELECT one_id,
-           EXISTS (SELECT FROM row_records WHERE destination_id = one_id) AND why_rows_wait(one_id) IS NOT NULL,
+           EXISTS (SELECT FROM ledgers WHERE destination_id = one_id) AND why_rows_wait(one_id) IS NOT NULL,
            CASE WHEN one_id = ANY (to_check) THEN missing_protection(one_id) ELSE '{}' END,
-           (SELECT fault FROM query_errors() WHERE destination_id = one_id AND is_certain LIMIT 1)
+           (SELECT error FROM query_errors() WHERE destination_id = one_id AND is_certain LIMIT 1)
     FROM unnest(wanted) AS one_id;
 END $$;
 COMMENT ON FUNCTION obstacles_at IS

@@ -39,11 +39,11 @@ BEGIN
                     WHERE job_id = job.id AND version = job.version
                 ),
                 'calendar_ends_with', public.awaited_calendar(job),
-                'serial', turn.serial,
+                'serial', own_position.serial,
                 -- The last serial number that the destination has used.
-                'last_serial', CASE WHEN job.status = 'Completed' AND turn.serial IS NOT NULL
-                    THEN (public.next_serial(destination.id, turn.day)).previous END,
-                'released_by', turn.released_by,
+                'last_serial', CASE WHEN job.status = 'Completed' AND own_position.serial IS NOT NULL
+                    THEN (public.next_serial(destination.id, own_position.day)).previous END,
+                'released_by', own_position.released_by,
                 'order', CASE
                     WHEN destination.rules ? 'in_order' THEN jsonb_build_object(
                         -- After a restore, a person must confirm the last serial number.
@@ -78,7 +78,8 @@ BEGIN
         ) || public.name_wait_conditions(job)
         FROM public.deliveries AS delivery
         JOIN public.destinations AS destination ON destination.id = job.destination_id
-        LEFT JOIN public.turns AS turn ON turn.original_job_id = coalesce(job.member_of, delivery.original_job_id)
+        LEFT JOIN public.order_positions AS own_position
+            ON own_position.original_job_id = coalesce(job.member_of, delivery.original_job_id)
         WHERE delivery.tenant_id = job.tenant_id AND delivery.delivery_key = job.delivery_key
     );
 END $$;
@@ -115,7 +116,7 @@ BEGIN
         ),
         -- True if hosts serve the destination, but none of them has its active version.
         'has_only_other_bundles', (
-            SELECT coalesce(bool_and(in_force_since IS NULL), false)
+            SELECT coalesce(bool_and(active_since IS NULL), false)
             FROM served_versions AS served
             JOIN destination_versions USING (destination_id, digest)
             WHERE destination_id = job.destination_id AND is_still_served(served)

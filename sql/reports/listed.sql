@@ -1,6 +1,6 @@
 -- Says which of the manual's states a list shows for a job, so that searches and charts agree with the badges.
 --
--- `Badge::of_job` in host/operations/src/owed/states.rs makes the badges from the same facts.
+-- `Badge::of_job` in host/operations/src/attention/states.rs makes the badges from the same facts.
 
 CREATE FUNCTION status_of_state(state text) RETURNS text LANGUAGE sql IMMUTABLE
 RETURN CASE
@@ -67,7 +67,7 @@ BEGIN
             UNION ALL
             SELECT job_id FROM unread_results
             UNION ALL
-            SELECT job_id FROM row_batches WHERE has_debts
+            SELECT job_id FROM row_batches WHERE has_owed_rows
             UNION ALL
             SELECT job_id FROM row_batches WHERE is_open OR held <> applied
             UNION ALL

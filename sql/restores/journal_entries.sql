@@ -90,6 +90,24 @@ END $$;
 COMMENT ON FUNCTION journaled_rows IS
     'Unpacks the rows that journal_rows or journal_write_off has written. place is a row''s position in its batch.';
 
+-- Journals outlive releases, so a batch keeps the keys that its columns had up to 0.7.0.
+CREATE FUNCTION journal_batch(batch row_batches) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (to_jsonb(batch) - '{ledger_id, has_owed_rows, tracks_owed_rows}'::text[]) || jsonb_build_object(
+        'record_id', batch.ledger_id, 'has_debts', batch.has_owed_rows, 'counts_debts', batch.tracks_owed_rows
+    );
+END $$;
+COMMENT ON FUNCTION journal_batch IS 'Returns a row of row_batches as the journal stores it.';
+
+CREATE FUNCTION journaled_batch(batch jsonb) RETURNS row_batches LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN jsonb_populate_record(NULL::row_batches, batch || jsonb_build_object(
+        'ledger_id', batch -> 'record_id', 'has_owed_rows', batch -> 'has_debts',
+        'tracks_owed_rows', batch -> 'counts_debts'
+    ));
+END $$;
+COMMENT ON FUNCTION journaled_batch IS 'Reads what journal_batch has written.';
+
 CREATE FUNCTION journal_job(job export_jobs) RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 DECLARE
     delivery deliveries;
@@ -116,7 +134,7 @@ BEGIN
         ),
         -- The final name that the job has reserved on the partner's server.
         'name', (SELECT one FROM final_name_uses AS one WHERE job_id = job.id),
-        'turn', (SELECT one FROM turns AS one WHERE original_job_id = job.id),
+        'turn', (SELECT one FROM order_positions AS one WHERE original_job_id = job.id),
         'content', (SELECT one FROM content_digests AS one WHERE job_id = job.id),
         'reference', (
             SELECT reference
@@ -175,10 +193,10 @@ CREATE FUNCTION journal_batches(job export_jobs) RETURNS jsonb[] LANGUAGE plpgsq
 BEGIN
     RETURN ARRAY(
         SELECT jsonb_build_object(
-            'batch', file_batch,
-            'record', (SELECT one FROM row_records AS one WHERE id = file_batch.record_id),
+            'batch', journal_batch(file_batch),
+            'record', (SELECT one FROM ledgers AS one WHERE id = file_batch.ledger_id),
             'last_skip', (
-                SELECT max(built_at) FROM row_batches WHERE record_id = file_batch.record_id AND kind = 'skip'
+                SELECT max(built_at) FROM row_batches WHERE ledger_id = file_batch.ledger_id AND kind = 'skip'
             ),
             'parts', ARRAY(SELECT part FROM journal_row_parts(job.id) WHERE batch = file_batch.id),
             'files', ARRAY(SELECT one FROM row_files AS one WHERE batch_id = file_batch.id),
@@ -186,8 +204,8 @@ BEGIN
             -- list can be limited, because some of them are enough to keep the delivery from looking complete.
             'debts', ARRAY(
                 SELECT jsonb_build_array(key, digest, why)
-                FROM row_debts
-                WHERE file_batch.has_debts AND batch_id = file_batch.id
+                FROM owed_rows
+                WHERE file_batch.has_owed_rows AND batch_id = file_batch.id
                 LIMIT 16384
             )
         )
@@ -263,7 +281,7 @@ BEGIN
             ORDER BY coalesce(member_of, piece_of) NULLS FIRST, created_at
         );
     END IF;
-    IF this_job.resends IS NULL AND EXISTS (SELECT FROM row_records WHERE destination_id = this_job.destination_id) THEN
+    IF this_job.resends IS NULL AND EXISTS (SELECT FROM ledgers WHERE destination_id = this_job.destination_id) THEN
         batches := journal_batches(this_job);
     END IF;
     RETURN jsonb_build_object(

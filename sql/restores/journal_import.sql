@@ -167,11 +167,11 @@ CREATE FUNCTION unrecorded_deliveries(destination uuid) RETURNS jsonb[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT ARRAY(
         SELECT DISTINCT shown_as
-        FROM row_records AS ledger,
+        FROM ledgers AS ledger,
              LATERAL (
                  SELECT EXISTS (
                      SELECT FROM row_batches
-                     WHERE record_id = ledger.id
+                     WHERE ledger_id = ledger.id
                        AND kind = 'skip'
                        AND built_at > (SELECT max(recorded_at) FROM accepted_losses)
                  )
@@ -190,7 +190,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                    AND NOT EXISTS (
                        SELECT FROM rows_in_file_of(job)
                        JOIN row_batches ON id = batch_id
-                       WHERE record_id = ledger.id AND built_at IS NOT NULL
+                       WHERE ledger_id = ledger.id AND built_at IS NOT NULL
                    )
                  UNION ALL
                  SELECT jsonb_build_object('file_of_answer', name)

@@ -66,8 +66,8 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                               WHEN action IN ('row.skip', 'row.decide')
                                   THEN outcome IS NULL
                                       OR EXISTS (
-                                          SELECT FROM row_records AS ledger
-                                          JOIN row_batches ON record_id = ledger.id
+                                          SELECT FROM ledgers AS ledger
+                                          JOIN row_batches ON ledger_id = ledger.id
                                           WHERE destination_id = destination.id
                                             AND kind = 'skip'
                                             AND built_at > recorded_at
@@ -177,7 +177,7 @@ LANGUAGE sql STABLE AS $$
                OR (
                    -- With a ledger, these decisions also determine whether the job's rows go into a later file.
                    action IN ('job.give_up', 'job.correct')
-                   AND EXISTS (SELECT FROM row_records WHERE destination_id = destination AND send <> 'all')
+                   AND EXISTS (SELECT FROM ledgers WHERE destination_id = destination AND send <> 'all')
                ),
            is_returned
     FROM lost AS this_request
@@ -215,8 +215,8 @@ LANGUAGE sql STABLE AS $$
         WHEN action = 'row.release' THEN (
             SELECT CASE
                 WHEN EXISTS (
-                    SELECT FROM row_records AS ledger
-                    JOIN row_batches ON record_id = ledger.id
+                    SELECT FROM ledgers AS ledger
+                    JOIN row_batches ON ledger_id = ledger.id
                     WHERE destination_id = destination AND kind = 'file' AND began_at > (entry).recorded_at
                 ) THEN bool_and(still_sent) IS TRUE
                 ELSE bool_or(still_sent) IS NOT FALSE

@@ -135,7 +135,7 @@ BEGIN
         WHERE is_returned AND fenced_at > last_acceptance() GROUP BY 1 ORDER BY min(fenced_at)
     LOOP
         PERFORM restore_rest_of_set(original) WHERE EXISTS (SELECT FROM export_jobs WHERE member_of = original);
-        UPDATE turns SET position = DEFAULT WHERE original_job_id = original AND NOT EXISTS (
+        UPDATE order_positions SET position = DEFAULT WHERE original_job_id = original AND NOT EXISTS (
             SELECT FROM export_jobs AS job WHERE id = original AND publish_intended_at IS NOT NULL
               AND NOT EXISTS (SELECT FROM journal_lines WHERE attempt_id = job.attempt_id));
     END LOOP;
@@ -152,7 +152,7 @@ COMMENT ON FUNCTION restore_deliveries IS
     'the reason for each attempt that could not be restored.';
 
 CREATE FUNCTION resume_restored_ledgers(of_destinations uuid[]) RETURNS void LANGUAGE sql AS $$
-    UPDATE row_records
+    UPDATE ledgers
     SET known_system = here.system, known_timeline = here.timeline
     FROM database_history() AS here
     WHERE destination_id = ANY (of_destinations);
@@ -167,7 +167,7 @@ LANGUAGE sql STABLE AS $$
     -- lossless failovers. A `known_system` of 0 is a separate case, which `end_recovery_mode` explains.
     SELECT known_system <> 0 AND coalesce((
         SELECT system <> known_system OR timeline > known_timeline FROM accepted_losses
-        WHERE job_id IS NULL AND NOT (standing AND fences_intact) ORDER BY id DESC LIMIT 1), false)
+        WHERE job_id IS NULL AND NOT (in_advance AND fences_intact) ORDER BY id DESC LIMIT 1), false)
 $$;
 COMMENT ON FUNCTION waited_before_restore IS
     'True if a schedule, counter or ledger with this history was still waiting for a person''s confirmation after an '
@@ -186,7 +186,7 @@ DECLARE
         WHERE lacks_rows AND fenced_at > last_acceptance()
         UNION
         SELECT destination_id
-        FROM row_records
+        FROM ledgers
         WHERE retired_at IS NULL
           AND send <> 'all'
           AND (
@@ -221,7 +221,7 @@ BEGIN
     WHERE NOT waited_before_restore(known_system, known_timeline) AND (known_system <> 0 OR last IS NOT NULL);
     PERFORM resume_restored_ledgers(
         ARRAY(
-            SELECT DISTINCT destination_id FROM row_records WHERE destination_id <> ALL (incomplete || awaiting_answers)
+            SELECT DISTINCT destination_id FROM ledgers WHERE destination_id <> ALL (incomplete || awaiting_answers)
         )
     );
     -- Have all answers fetched again now, and drop any host's claim (`token`) on fetching them.
@@ -279,7 +279,7 @@ BEGIN
     LOOP
         BEGIN
             LOCK TABLE export_jobs, deliveries, export_attempt_events, final_names, journal_lines,
-                row_records IN EXCLUSIVE MODE NOWAIT;
+                ledgers IN EXCLUSIVE MODE NOWAIT;
             EXIT;
         EXCEPTION WHEN lock_not_available THEN
             PERFORM pg_sleep(0.05);

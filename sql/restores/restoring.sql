@@ -4,20 +4,22 @@
 -- They run only within `restore_deliveries`, which disables the triggers on jobs. An error with SQLSTATE WB030 says why
 -- a delivery cannot be restored, and appears in the recovery plan.
 
-CREATE FUNCTION restore_order_position(turn turns) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION restore_order_position(own_position order_positions) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    days date[] := (SELECT serial_period(rules, turn.day) FROM destinations WHERE id = turn.destination_id);
+    days date[] := (
+        SELECT serial_period(rules, own_position.day) FROM destinations WHERE id = own_position.destination_id
+    );
     other export_jobs;
 BEGIN
     -- Another delivery may have this serial number in the backup, and have given it up afterwards. That is a conflict
     -- if the other delivery may have been sent, or is a queued set. Otherwise it loses the number here too.
     SELECT job.* INTO other
-    FROM turns
+    FROM order_positions
     JOIN export_jobs AS job ON id = original_job_id
-    WHERE turns.destination_id = turn.destination_id
-      AND (round, serial) = (turn.round, turn.serial)
-      AND id <> turn.original_job_id
-      AND (day IS NULL AND turn.day IS NULL OR day = ANY (days || turn.day));
+    WHERE order_positions.destination_id = own_position.destination_id
+      AND (round, serial) = (own_position.round, own_position.serial)
+      AND id <> own_position.original_job_id
+      AND (day IS NULL AND own_position.day IS NULL OR day = ANY (days || own_position.day));
     IF (
         other.publish_intended_at IS NOT NULL
         OR other.status = 'Completed'
@@ -29,7 +31,7 @@ BEGIN
            SELECT FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS entry
            WHERE part = 'request'
              AND entry.action = 'destination.state_serial'
-             AND content ->> 'destination' = turn.destination_id::text
+             AND content ->> 'destination' = own_position.destination_id::text
              AND entry.recorded_at > greatest(other.publish_intended_at, last_acceptance())
              AND other.publish_intended_at IS NOT NULL
        )
@@ -37,35 +39,40 @@ BEGIN
         RAISE EXCEPTION 'the delivery % has the same serial number', other.delivery_key USING ERRCODE = 'WB030';
     ELSIF other.status IN ('Queued', 'Running') THEN
         -- The other job is built again, with a new number.
-        DELETE FROM turns WHERE original_job_id = other.id;
+        DELETE FROM order_positions WHERE original_job_id = other.id;
         DELETE FROM kept_files WHERE job_id = other.id;
     ELSE
-        UPDATE turns
+        UPDATE order_positions
         SET serial = NULL, released_by = coalesce(released_by, 'a person before the restore')
         WHERE original_job_id = other.id;
     END IF;
-    INSERT INTO turns (original_job_id, destination_id, serial, round, day)
-    VALUES (turn.original_job_id, turn.destination_id, turn.serial, turn.round, turn.day)
+    INSERT INTO order_positions (original_job_id, destination_id, serial, round, day)
+    VALUES (
+        own_position.original_job_id, own_position.destination_id, own_position.serial, own_position.round,
+        own_position.day
+    )
     ON CONFLICT (original_job_id) DO UPDATE
     SET destination_id = excluded.destination_id, serial = excluded.serial, round = excluded.round, day = excluded.day;
-    UPDATE turns
-    SET (counted_on, day_serial, rows_before) = (turn.counted_on, turn.day_serial, turn.rows_before)
-    WHERE original_job_id = turn.original_job_id;
+    UPDATE order_positions
+    SET (counted_on, day_serial, rows_before)
+        = (own_position.counted_on, own_position.day_serial, own_position.rows_before)
+    WHERE original_job_id = own_position.original_job_id;
     -- Only a counter that is reset can move back.
     UPDATE serial_numbers
-    SET last = turn.serial, round = greatest(round, turn.round),
-        spent_through = CASE WHEN round = turn.round THEN spent_through END
-    WHERE destination_id = turn.destination_id
-      AND turn.serial IS NOT NULL
-      AND (turn.day IS NOT NULL OR (round, coalesce(last, -1)) < (turn.round, turn.serial));
+    SET last = own_position.serial, round = greatest(round, own_position.round),
+        spent_through = CASE WHEN round = own_position.round THEN spent_through END
+    WHERE destination_id = own_position.destination_id
+      AND own_position.serial IS NOT NULL
+      AND (own_position.day IS NOT NULL OR (round, coalesce(last, -1)) < (own_position.round, own_position.serial));
     -- Pieces are sent in any order, but the next delivery's `day_serial` and `rows_before` are computed from the last
     -- position. So the delivery with the counter's last number is moved to the end.
-    UPDATE turns SET position = DEFAULT
+    UPDATE order_positions SET position = DEFAULT
     FROM serial_numbers AS counter
-    WHERE counter.destination_id = turn.destination_id
-      AND (turns.destination_id, turns.round, serial) = (counter.destination_id, counter.round, last)
+    WHERE counter.destination_id = own_position.destination_id
+      AND (order_positions.destination_id, order_positions.round, serial)
+          = (counter.destination_id, counter.round, last)
       AND day IS NULL
-      AND (SELECT piece_of FROM export_jobs WHERE id = turn.original_job_id) IS NOT NULL;
+      AND (SELECT piece_of FROM export_jobs WHERE id = own_position.original_job_id) IS NOT NULL;
 END $$;
 COMMENT ON FUNCTION restore_order_position IS
     'Restores a delivery''s position in the delivery order and its serial number, and advances the counter to that '
@@ -114,14 +121,14 @@ BEGIN
            scheduled.query_digest, 'a restore has lost its job, and the journals have no file of it'
     FROM destination_versions
     WHERE destination_id = job.destination_id
-      AND in_force_since IS NOT NULL
+      AND active_since IS NOT NULL
       AND covered_until < lower(period)
       -- If the query has no period and a ledger tracks its rows, this file includes the rows of the runs before it, and
       -- no period is left open.
       AND (
           'period_start' = ANY (parameters)
           OR NOT EXISTS (
-              SELECT FROM row_records WHERE destination_id = job.destination_id AND retired_at IS NULL AND send <> 'all'
+              SELECT FROM ledgers WHERE destination_id = job.destination_id AND retired_at IS NULL AND send <> 'all'
           )
       );
     UPDATE schedules
@@ -234,7 +241,7 @@ BEGIN
     FROM database_history();
     -- The setting for automatic retry that created this job may be lost, and its id used again since.
     job.standing_order_id := (
-        SELECT id FROM standing_orders WHERE id = job.standing_order_id AND recorded_at < job.created_at
+        SELECT id FROM automatic_retries WHERE id = job.standing_order_id AND recorded_at < job.created_at
     );
     -- `restore_files` sets `upload_id` once the upload exists.
     INSERT INTO deliveries
@@ -286,7 +293,7 @@ BEGIN
     WHERE job_id = job.id AND attempt_id = job.attempt_id AND detail ? 'api';
     -- In the backup, the job may still be waiting for its final name to become free.
     DELETE FROM name_waits WHERE job_id = job.id;
-    PERFORM restore_order_position(jsonb_populate_record(NULL::turns, job_json -> 'turn'))
+    PERFORM restore_order_position(jsonb_populate_record(NULL::order_positions, job_json -> 'turn'))
     WHERE job_json ->> 'turn' IS NOT NULL;
     PERFORM restore_files(job, job_json);
     IF scheduled.job_id IS NOT NULL THEN

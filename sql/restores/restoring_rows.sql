@@ -22,7 +22,7 @@ BEGIN
     -- file repeats rows that had already arrived, a person must have asked for that, and the decision is recorded
     -- again.
     PERFORM mark_rows_to_send_again(
-        into_batch.record_id, array_agg(key), 'a person before the restore',
+        into_batch.ledger_id, array_agg(key), 'a person before the restore',
         'A journal shows that these rows were sent again.'
     )
     FROM (
@@ -56,19 +56,19 @@ BEGIN
        OR (batch_id, key) IN (
            SELECT earlier.id, resent.key
            FROM journal_lines AS line, jsonb_populate_record(NULL::audit, line.content -> 'entry') AS audit_entry,
-                jsonb_populate_record(NULL::row_batches, line.content #> '{write_off,batch}') AS lost_batch,
+                journaled_batch(line.content #> '{write_off,batch}') AS lost_batch,
                 row_batches AS earlier, journaled_rows(line.content -> 'write_off') AS resent
            WHERE line.part = 'request'
              AND audit_entry.action = 'resend_rows'
              AND audit_entry.recorded_at BETWEEN last_acceptance() AND into_batch.built_at
-             AND (earlier.job_id, earlier.began_at, earlier.record_id)
-                 = (lost_batch.job_id, lost_batch.began_at, into_batch.record_id)
+             AND (earlier.job_id, earlier.began_at, earlier.ledger_id)
+                 = (lost_batch.job_id, lost_batch.began_at, into_batch.ledger_id)
        )
     GROUP BY batch_id;
     -- That decision was made before this file was built, so it is backdated. With the time of the recovery, the second
     -- copy of the rows would look like an accidental duplicate.
     UPDATE row_batches SET built_at = into_batch.began_at
-    WHERE id > newest_batch AND kind = 'release' AND record_id + 0 = into_batch.record_id;
+    WHERE id > newest_batch AND kind = 'release' AND ledger_id + 0 = into_batch.ledger_id;
     WITH superseded AS (
         UPDATE row_entries SET is_current = false WHERE key = ANY (keys) AND is_current RETURNING batch_id
     )
@@ -97,36 +97,36 @@ BEGIN
            ('x' || substr(hex, 49, 8))::bit(32)::integer, ('x' || right(hex, 8))::bit(32)::integer
     FROM generate_series(1, length(labels), 32) AS start, encode(substr(labels, start, 32), 'hex') AS hex
     ON CONFLICT DO NOTHING;
-    PERFORM end_withdrawals(into_batch.record_id, keys);
+    PERFORM end_withdrawals(into_batch.ledger_id, keys);
     -- These rows went into the batch, so whatever blocked them in the backup no longer applied.
-    UPDATE row_debts SET why = 'due' WHERE key = ANY (keys);
+    UPDATE owed_rows SET why = 'due' WHERE key = ANY (keys);
     PERFORM mark_owed_rows_seen(into_batch, keys, digests) WHERE FOUND;
 END $$;
 COMMENT ON FUNCTION restore_entries IS
     'Adds one part of a journal''s rows to a batch, with their amounts and labels. The new entries become the current '
     'ones, even if another batch has these rows in the backup.';
 
-CREATE FUNCTION restore_ledger(destination uuid, ledger_json jsonb) RETURNS row_records LANGUAGE plpgsql AS $$
+CREATE FUNCTION restore_ledger(destination uuid, ledger_json jsonb) RETURNS ledgers LANGUAGE plpgsql AS $$
 DECLARE
-    journaled row_records := jsonb_populate_record(NULL::row_records, ledger_json);
-    ledger row_records;
+    journaled ledgers := jsonb_populate_record(NULL::ledgers, ledger_json);
+    ledger ledgers;
 BEGIN
     -- A ledger that is newer than the backup was created again with another secret. It is found by its query and row
     -- key, provided that it is still empty.
     SELECT * INTO ledger
-    FROM row_records AS one
+    FROM ledgers AS one
     WHERE destination_id = destination
       AND (
           secret = journaled.secret
           OR (
               (query, row_key) = (journaled.query, journaled.row_key)
-              AND NOT EXISTS (SELECT FROM row_batches WHERE record_id = one.id)
+              AND NOT EXISTS (SELECT FROM row_batches WHERE ledger_id = one.id)
           )
       )
     ORDER BY secret = journaled.secret DESC LIMIT 1;
     -- The publish shows that the ledger had no open question then, so the question is cleared, except for `takeover`.
     -- The ledger was also confirmed, although the journals of version 0.7.0 do not say when.
-    UPDATE row_records
+    UPDATE ledgers
     SET (secret, receiver, sources, key_type, checked_since, scopes_past_purge, lacks_earlier_files, question) = (
         journaled.secret, journaled.receiver, journaled.sources, journaled.key_type,
         greatest(journaled.checked_since, CASE WHEN secret = journaled.secret THEN checked_since END),
@@ -142,9 +142,9 @@ COMMENT ON FUNCTION restore_ledger IS
 
 CREATE FUNCTION restore_batch(job export_jobs, batch_json jsonb) RETURNS integer LANGUAGE plpgsql AS $$
 DECLARE
-    lost_batch row_batches := jsonb_populate_record(NULL::row_batches, batch_json -> 'batch');
+    lost_batch row_batches := journaled_batch(batch_json -> 'batch');
     parts text[] := ARRAY(SELECT jsonb_array_elements_text(batch_json -> 'parts'));
-    ledger row_records := restore_ledger(job.destination_id, batch_json -> 'record');
+    ledger ledgers := restore_ledger(job.destination_id, batch_json -> 'record');
     restored row_batches;
     keys uuid[];
 BEGIN
@@ -155,16 +155,16 @@ BEGIN
     FROM row_batches
     WHERE job_id = lost_batch.job_id
       AND attempt_id = lost_batch.attempt_id
-      AND record_id = ledger.id
+      AND ledger_id = ledger.id
       AND began_at = lost_batch.began_at;
     IF NOT FOUND THEN
         INSERT INTO row_batches (
-            record_id, kind, job_id, attempt_id, send, began_at, scope_digest, since, counts_debts, period_end,
+            ledger_id, kind, job_id, attempt_id, send, began_at, scope_digest, since, tracks_owed_rows, period_end,
             max_rows, period
         )
         VALUES (
             ledger.id, 'file', lost_batch.job_id, lost_batch.attempt_id, lost_batch.send, lost_batch.began_at,
-            lost_batch.scope_digest, lost_batch.since, lost_batch.counts_debts, lost_batch.period_end,
+            lost_batch.scope_digest, lost_batch.since, lost_batch.tracks_owed_rows, lost_batch.period_end,
             lost_batch.max_rows, lost_batch.period
         )
         RETURNING * INTO restored;
@@ -182,11 +182,11 @@ BEGIN
         -- finds the rows of lost files that were never sent.
         UPDATE row_batches
         SET (
-            covers_until, built_at, rows_read, rows_taken, rows_deferred, rows_left, rows_dropped, has_debts,
+            covers_until, built_at, rows_read, rows_taken, rows_deferred, rows_left, rows_dropped, has_owed_rows,
             source_time, is_whole, latest_creation
         ) = (
             NULL, lost_batch.built_at, lost_batch.rows_read, lost_batch.rows_taken, lost_batch.rows_deferred,
-            lost_batch.rows_left, lost_batch.rows_dropped, has_debts OR lost_batch.rows_dropped > 0,
+            lost_batch.rows_left, lost_batch.rows_dropped, has_owed_rows OR lost_batch.rows_dropped > 0,
             lost_batch.source_time, lost_batch.is_whole, lost_batch.latest_creation
         )
         WHERE id = restored.id
@@ -216,7 +216,7 @@ BEGIN
             batch_json ->> 'last_skip' IS NULL
             OR EXISTS (
                 SELECT FROM row_batches
-                WHERE record_id = ledger.id AND kind = 'skip' AND built_at >= (batch_json ->> 'last_skip')::timestamptz
+                WHERE ledger_id = ledger.id AND kind = 'skip' AND built_at >= (batch_json ->> 'last_skip')::timestamptz
             )
         )
         -- If this journal was imported after a later file was recorded, an older version of a row may just have
@@ -225,7 +225,7 @@ BEGIN
             restored.send = 'changes'
             AND EXISTS (
                 SELECT FROM row_batches
-                WHERE record_id = ledger.id
+                WHERE ledger_id = ledger.id
                   AND coalesce(built_at, 'infinity') > job.publish_intended_at
                   AND began_at > job.publish_intended_at
                   AND kind = 'file'
@@ -247,7 +247,7 @@ BEGIN
     RETURN job.resends IS NOT NULL
         OR ARRAY(
             SELECT id
-            FROM row_records
+            FROM ledgers
             WHERE destination_id = job.destination_id AND retired_at IS NULL AND send <> 'all'
         ) <@ complete_ledgers;
 END $$;

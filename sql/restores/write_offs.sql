@@ -7,12 +7,12 @@
 
 CREATE FUNCTION journal_write_off(audit_detail jsonb) RETURNS jsonb LANGUAGE sql STABLE AS $$
     SELECT jsonb_build_object(
-        'batch', batch,
+        'batch', journal_batch(batch),
         'record', ledger,
         'rows', coalesce(packed_rows(batch.id, lower(positions) >> 14, positions), '')
     )
     FROM row_batches AS batch
-    JOIN row_records AS ledger ON ledger.id = record_id,
+    JOIN ledgers AS ledger ON ledger.id = ledger_id,
          CAST(audit_detail ->> 'positions' AS int4multirange) AS positions
     WHERE batch.id = (audit_detail ->> 'batch')::bigint
 $$;
@@ -42,9 +42,9 @@ CREATE FUNCTION restore_write_off(line journal_lines) RETURNS void LANGUAGE plpg
 DECLARE
     entry audit := jsonb_populate_record(NULL::audit, line.content -> 'entry');
     rows_json jsonb := line.content -> 'write_off';
-    lost_batch row_batches := jsonb_populate_record(NULL::row_batches, rows_json -> 'batch');
+    lost_batch row_batches := journaled_batch(rows_json -> 'batch');
     -- The ledger in this database. The target of the audit entry is its destination.
-    known row_records := restore_ledger(entry.target::uuid, rows_json -> 'record');
+    known ledgers := restore_ledger(entry.target::uuid, rows_json -> 'record');
     skip_batch row_batches;
 BEGIN
     IF known.id IS NULL THEN
@@ -70,7 +70,7 @@ BEGIN
         RETURN;
     END IF;
     INSERT INTO row_batches (
-        record_id, kind, decided_by, reason, send, began_at, built_at, is_open, rows_read, rows_taken, since,
+        ledger_id, kind, decided_by, reason, send, began_at, built_at, is_open, rows_read, rows_taken, since,
         scope_digest
     )
     SELECT known.id, 'skip', entry.actor, entry.detail ->> 'reason', lost_batch.send,
@@ -92,20 +92,20 @@ BEGIN
         -- `still_sent` means that the row counts as sent because of a batch from before the request, so no restored
         -- file has sent it again. If that holds for all rows of a request, a person can safely repeat it.
         WITH requested AS (
-            SELECT one.key, sent_in.record_id, entry.actor, reason.given, still_sent,
+            SELECT one.key, sent_in.ledger_id, entry.actor, reason.given, still_sent,
                    bool_and(still_sent) OVER (PARTITION BY entry.target, reason.given) AS can_be_repeated
             FROM journal_lines, jsonb_populate_record(NULL::audit, content -> 'entry') AS entry,
                  jsonb_extract_path_text(entry.detail, 'reason') AS reason (given),
                  journaled_rows(content -> 'write_off') AS one, batch_of_sent_row(one.key) AS sent_in,
                  coalesce(sent_in.began_at < entry.recorded_at, false) AS still_sent
             WHERE part = 'request' AND entry.action = 'resend_rows' AND entry.recorded_at > last_acceptance())
-        SELECT record_id, actor, given, array_agg(DISTINCT key) AS keys FROM requested
-        WHERE still_sent AND NOT can_be_repeated AND filters_sent_rows(record_id) GROUP BY record_id, actor, given
+        SELECT ledger_id, actor, given, array_agg(DISTINCT key) AS keys FROM requested
+        WHERE still_sent AND NOT can_be_repeated AND filters_sent_rows(ledger_id) GROUP BY ledger_id, actor, given
     LOOP
-        PERFORM mark_rows_to_send_again(remaining.record_id, remaining.keys, remaining.actor, remaining.given);
+        PERFORM mark_rows_to_send_again(remaining.ledger_id, remaining.keys, remaining.actor, remaining.given);
         -- The partner may have accepted these rows since. `unsure` makes them wait for a person's decision.
         -- To ask the partner, that person needs their keys, which are known if an answer has refused them.
-        UPDATE row_debts
+        UPDATE owed_rows
         SET why = 'unsure',
             words = coalesce(words, (
                 SELECT coalesce(row_key, reported.words)
@@ -114,7 +114,7 @@ BEGIN
                 LIMIT 1
             ))
         WHERE key = ANY (remaining.keys);
-        PERFORM report_stuck_owed_rows(remaining.record_id);
+        PERFORM report_stuck_owed_rows(remaining.ledger_id);
     END LOOP;
 END $$;
 COMMENT ON FUNCTION restore_rows_to_send_again IS

@@ -12,7 +12,7 @@ DECLARE
     this_batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
 BEGIN
     -- `purge_rows` takes this lock too, so it cannot remove a key while the key is being recorded.
-    PERFORM FROM row_records WHERE id = this_batch.record_id FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE id = this_batch.ledger_id FOR NO KEY UPDATE;
     -- A time that is recent enough is not updated, so that most builds write nothing.
     INSERT INTO reread_rows (key, read_at)
     SELECT DISTINCT one, this_batch.began_at
@@ -34,7 +34,7 @@ CREATE FUNCTION keys_needed_since(of_ledger integer) RETURNS timestamptz LANGUAG
     FROM (
         SELECT DISTINCT ON (scope_digest) began_at, reads_since, max(began_at) OVER () AS latest
         FROM row_batches
-        WHERE record_id = of_ledger AND is_whole
+        WHERE ledger_id = of_ledger AND is_whole
         ORDER BY scope_digest, id DESC
     ) AS last_build
     WHERE began_at >= latest - (SELECT keep_rows(of_ledger))
@@ -46,7 +46,7 @@ COMMENT ON FUNCTION keys_needed_since IS
 
 CREATE FUNCTION may_purge_rows(batch row_batches) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
 DECLARE
-    expired_before timestamptz := statement_timestamp() - keep_rows(batch.record_id);
+    expired_before timestamptz := statement_timestamp() - keep_rows(batch.ledger_id);
 BEGIN
     RETURN coalesce(coalesce(batch.built_at, batch.began_at) < expired_before, false)
         AND NOT installation_in_recovery_mode()
@@ -56,18 +56,18 @@ BEGIN
         -- purged time and now, as in `earliest_safe_watermark`, because the query subtracts its own lookback.
         AND NOT EXISTS (
             SELECT FROM row_batches AS origin
-            WHERE record_id = batch.record_id
-              AND has_debts
+            WHERE ledger_id = batch.ledger_id
+              AND has_owed_rows
               AND since < expired_before + (statement_timestamp() - expired_before) / 2
-              AND EXISTS (SELECT FROM owed_rows_in(batch.record_id) WHERE batch_id = origin.id OFFSET 0)
+              AND EXISTS (SELECT FROM owed_rows_in(batch.ledger_id) WHERE batch_id = origin.id OFFSET 0)
         )
         -- The retry of a failed period reads that period again, with the query's lookback into the ones before it.
         AND NOT EXISTS (
-            SELECT FROM row_records AS ledger
+            SELECT FROM ledgers AS ledger
             JOIN destinations AS destination ON destination.id = ledger.destination_id
             JOIN problems AS problem
                 ON (problem.tenant_id, problem.destination_id) = (destination.tenant_id, destination.id)
-            WHERE ledger.id = batch.record_id
+            WHERE ledger.id = batch.ledger_id
               AND problem.closed_at IS NULL
               AND batch.period IS NOT NULL
               AND (
@@ -103,7 +103,7 @@ BEGIN
     FOR one IN
         SELECT *
         FROM row_batches AS unpurged
-        WHERE record_id = of_ledger AND (is_open OR (SELECT true FROM row_entries WHERE batch_id = unpurged.id LIMIT 1))
+        WHERE ledger_id = of_ledger AND (is_open OR (SELECT true FROM row_entries WHERE batch_id = unpurged.id LIMIT 1))
         ORDER BY id
     LOOP
         -- Batches are purged strictly in order. If a row's newer entry were removed before an older one, the older
@@ -142,7 +142,7 @@ DECLARE
 BEGIN
     IF NOT is_dry_run THEN
         -- The batch is checked again under the ledger's lock, because it may have changed since it was listed.
-        PERFORM FROM row_records WHERE id = this_batch.record_id FOR NO KEY UPDATE;
+        PERFORM FROM ledgers WHERE id = this_batch.ledger_id FOR NO KEY UPDATE;
         IF NOT (SELECT may_purge_rows(batch) FROM row_batches AS batch WHERE id = of_batch) THEN
             RETURN;
         END IF;
@@ -178,16 +178,16 @@ BEGIN
     DELETE FROM row_amounts WHERE batch_id = of_batch AND position >= chunk << 14 AND position < (chunk + 1) << 14;
     -- A build without `reads_since` may have read the purged rows later than is recorded. `checked_since` advances to
     -- the last such build, so that a balance does not mistake those rows for unsent ones.
-    UPDATE row_records
+    UPDATE ledgers
     SET purged_until = greatest(purged_until, this_batch.began_at, last_read),
         checked_since = greatest(checked_since, (
             SELECT began_at
             FROM row_batches
-            WHERE keys IS NOT NULL AND record_id = this_batch.record_id AND id > of_batch
+            WHERE keys IS NOT NULL AND ledger_id = this_batch.ledger_id AND id > of_batch
               AND is_whole AND reads_since IS NULL
             ORDER BY id DESC LIMIT 1
         ))
-    WHERE id = this_batch.record_id;
+    WHERE id = this_batch.ledger_id;
 END $$;
 COMMENT ON FUNCTION purge_rows IS
     'Purges one chunk from rows_to_purge, or only counts it in a dry run. removed counts the entries that go, and kept '
@@ -200,9 +200,9 @@ DECLARE
     -- (`earliest_safe_watermark`). A returned row must still be within that range to be sent again.
     since timestamptz := (
         SELECT statement_timestamp() - 2 * make_interval(secs => max((reader ->> 'period_seconds')::float8))
-        FROM row_records AS ledger
+        FROM ledgers AS ledger
         JOIN destinations ON destinations.id = destination_id, answer_readers_in(rules) AS reader
-        WHERE ledger.id = batch.record_id AND reader ? 'reads_returns'
+        WHERE ledger.id = batch.ledger_id AND reader ? 'reads_returns'
     );
 BEGIN
     RETURN (since IS NOT NULL OR batch.has_returns)

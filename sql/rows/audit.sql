@@ -9,7 +9,7 @@ CREATE FUNCTION amounts_of_owed_rows(keys uuid[]) RETURNS TABLE (key uuid, amoun
 LANGUAGE sql STABLE AS $$
     SELECT owed_row.key, known.amount, known.currency
     FROM unnest(keys) AS one
-    CROSS JOIN LATERAL (SELECT * FROM public.row_debts WHERE key = one LIMIT 1) AS owed_row
+    CROSS JOIN LATERAL (SELECT * FROM public.owed_rows WHERE key = one LIMIT 1) AS owed_row
     CROSS JOIN LATERAL (
         SELECT amount, currency
         FROM (
@@ -37,7 +37,7 @@ CREATE FUNCTION figures_of_amounts(of_ledger integer, amounts numeric[], currenc
 LANGUAGE sql STABLE AS $$
     SELECT jsonb_build_object('rows', coalesce(cardinality(amounts), 0), 'sums', ARRAY(
         SELECT jsonb_build_object(
-            'query', (SELECT query FROM public.row_records WHERE id = of_ledger),
+            'query', (SELECT query FROM public.ledgers WHERE id = of_ledger),
             'currency', currency, 'rows', count(*), 'amount', sum(amount)::text
         )
         FROM unnest(amounts, currencies) AS one (amount, currency)
@@ -54,7 +54,7 @@ CREATE FUNCTION figures_of_entries(of_batch bigint, positions int4multirange) RE
 LANGUAGE sql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off AS $$
     SELECT figures_of_amounts(
-        (SELECT record_id FROM row_batches WHERE id = of_batch), array_agg(amount), array_agg(currency)
+        (SELECT ledger_id FROM row_batches WHERE id = of_batch), array_agg(amount), array_agg(currency)
     )
     FROM (
         SELECT * FROM row_entries
@@ -91,12 +91,12 @@ LANGUAGE sql AS $$
                'figures', figures_of_entries(of_batch, in_chunk)
                    - ARRAY(SELECT 'sums' FROM export_jobs AS job WHERE id = of_job AND run_of(job) IS NOT NULL)
            )
-    FROM row_records AS ledger
+    FROM ledgers AS ledger
     JOIN destinations ON destinations.id = destination_id,
         -- A shift by 14 bits converts between a position and the number of its chunk of 16,384 positions.
         generate_series(coalesce(lower(positions), 0) >> 14, coalesce(upper(positions) - 1, 0) >> 14) AS chunk,
         LATERAL (SELECT positions * int4multirange(int4range(chunk << 14, (chunk + 1) << 14))) AS part (in_chunk)
-    WHERE ledger.id = (SELECT record_id FROM row_batches WHERE id = of_batch)
+    WHERE ledger.id = (SELECT ledger_id FROM row_batches WHERE id = of_batch)
 $$;
 COMMENT ON FUNCTION audit_row_decision IS
     'Adds a person''s decision about the rows at these positions of a batch to the audit log, in entries of at most '
@@ -107,7 +107,7 @@ COMMENT ON FUNCTION audit_row_decision IS
 CREATE FUNCTION audit_sending_of_owed_rows(of_ledger integer, keys uuid[], person text, stated_reason text)
 RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 DECLARE
-    waiting uuid[] := ARRAY(SELECT key FROM row_debts WHERE key = ANY (keys) AND why IN ('late', 'unsure', 'held'));
+    waiting uuid[] := ARRAY(SELECT key FROM owed_rows WHERE key = ANY (keys) AND why IN ('late', 'unsure', 'held'));
 BEGIN
     INSERT INTO audit (tenant_id, actor, action, target, detail)
     SELECT tenant_id, person, 'send_owed_rows', destination_id::text, jsonb_build_object(
@@ -117,7 +117,7 @@ BEGIN
             FROM amounts_of_owed_rows(waiting)
         ) || jsonb_build_object('rows', cardinality(waiting))
     )
-    FROM row_records AS ledger
+    FROM ledgers AS ledger
     JOIN destinations ON destinations.id = destination_id
     WHERE ledger.id = of_ledger AND waiting <> '{}';
 END $$;

@@ -15,11 +15,11 @@ CREATE FUNCTION begin_balance(
 ) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    ledger row_records;
+    ledger ledgers;
     this_batch row_batches;
     scope bytea;
 BEGIN
-    SELECT * INTO ledger FROM row_records WHERE id = of_ledger FOR NO KEY UPDATE;
+    SELECT * INTO ledger FROM ledgers WHERE id = of_ledger FOR NO KEY UPDATE;
     scope := sha256(ledger.secret || convert_to(query_run ->> 'scope', 'UTF8'));
     IF installation_in_recovery_mode() OR why_rows_wait(ledger.destination_id) IS NOT NULL
        OR ((query_run -> 'covers')::boolean AND may_read_purged_rows(ledger, scope)) THEN
@@ -29,7 +29,7 @@ BEGIN
     END IF;
     -- The horizon lies as far back as the caller asks, or as owed rows require. It stops short of purged rows, and is
     -- never later than the usual watermark.
-    INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, lower_bound, period_end, since, horizon)
+    INSERT INTO row_batches (ledger_id, kind, send, is_open, scope_digest, lower_bound, period_end, since, horizon)
     SELECT of_ledger, 'balance', ledger.send, false, scope, query_run ->> 'lower_bound',
            coalesce(periods_end, (query_run ->> 'period_end')::timestamptz), coalesce(periods_end, usual),
            coalesce(periods_start, least(usual, greatest(wanted, earliest_safe_watermark(ledger), 'epoch')))
@@ -52,7 +52,7 @@ GRANT EXECUTE ON FUNCTION begin_balance TO waybill_worker;
 CREATE FUNCTION delivered_periods(of_ledger integer, of_scope text, check_back interval) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
 DECLARE
-    ledger row_records := (SELECT one FROM row_records AS one WHERE id = of_ledger);
+    ledger ledgers := (SELECT one FROM ledgers AS one WHERE id = of_ledger);
     scope bytea := sha256(ledger.secret || convert_to(of_scope, 'UTF8'));
     back_to timestamptz := least(statement_timestamp() - check_back, start_of_owed_periods(of_ledger, scope));
 BEGIN
@@ -61,7 +61,7 @@ BEGIN
         'periods', ARRAY(
             SELECT jsonb_build_object('period', period, 'began_at', began_at)
             FROM row_batches AS batch
-            WHERE record_id = of_ledger
+            WHERE ledger_id = of_ledger
               AND scope_digest = scope
               AND period IS NOT NULL
               AND coalesce(period_end, began_at) >= back_to
@@ -71,7 +71,7 @@ BEGIN
                   WHEN batch_has_arrived(batch) THEN true
                   -- Later files take the rows of one that was too small or has failed, unless a person gives it up.
                   WHEN is_whole THEN EXISTS (SELECT FROM small_exports WHERE job_id = batch.job_id AND skip) OR (
-                      SELECT bool_and(closed_at IS NOT NULL AND dismissed_by IS NULL)
+                      SELECT bool_and(closed_at IS NOT NULL AND given_up_by IS NULL)
                       FROM export_jobs AS job
                       JOIN problems USING (tenant_id, delivery_key)
                       WHERE job.id = batch.job_id AND job.status = 'Failed'
@@ -87,7 +87,7 @@ GRANT EXECUTE ON FUNCTION delivered_periods TO waybill_worker;
 
 CREATE FUNCTION mark_unbalanced(of_ledger integer, query_digest text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    UPDATE row_records SET unbalanced_query = query_digest WHERE id = of_ledger
+    UPDATE ledgers SET unbalanced_query = query_digest WHERE id = of_ledger
 $$;
 COMMENT ON FUNCTION mark_unbalanced IS
     'Records that a wider period changes the rows of this version of a ledger''s query, so that it is not balanced.';
@@ -95,20 +95,20 @@ GRANT EXECUTE ON FUNCTION mark_unbalanced TO waybill_worker;
 
 CREATE FUNCTION begin_search(of_batch bigint) RETURNS TABLE (batch bigint, back_to timestamptz)
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
-    SELECT FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
-    INSERT INTO row_batches (record_id, kind, send, is_open, scope_digest, period_end, since, horizon, began_at)
-    SELECT record_id, kind, send, is_open, scope_digest, period_end, since, sought.earliest, began_at
+    SELECT FROM ledgers WHERE id = (SELECT ledger_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
+    INSERT INTO row_batches (ledger_id, kind, send, is_open, scope_digest, period_end, since, horizon, began_at)
+    SELECT ledger_id, kind, send, is_open, scope_digest, period_end, since, sought.earliest, began_at
     FROM row_batches AS this_batch,
          LATERAL (
              SELECT least(
-                 min(horizon), withdrawn_since(this_batch.record_id, this_batch.scope_digest),
-                 delivered_until(this_batch.record_id, this_batch.scope_digest)
+                 min(horizon), withdrawn_since(this_batch.ledger_id, this_batch.scope_digest),
+                 delivered_until(this_batch.ledger_id, this_batch.scope_digest)
              ) AS earliest
              FROM row_batches AS origin
-             WHERE record_id = this_batch.record_id
+             WHERE ledger_id = this_batch.ledger_id
                AND scope_digest = this_batch.scope_digest
-               AND has_debts
-               AND (SELECT true FROM row_debts WHERE batch_id = origin.id AND needs_person AND why = 'late' LIMIT 1)
+               AND has_owed_rows
+               AND (SELECT true FROM owed_rows WHERE batch_id = origin.id AND needs_person AND why = 'late' LIMIT 1)
          ) AS sought
     WHERE id = of_batch AND sought.earliest < horizon
     RETURNING id, horizon
@@ -121,7 +121,7 @@ GRANT EXECUTE ON FUNCTION begin_search TO waybill_worker;
 CREATE FUNCTION sought_rows(keys uuid[]) RETURNS uuid[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
     SELECT ARRAY(
-        SELECT key FROM row_debts WHERE key = ANY (keys) UNION ALL SELECT key FROM withdrawn_rows WHERE key = ANY (keys)
+        SELECT key FROM owed_rows WHERE key = ANY (keys) UNION ALL SELECT key FROM withdrawn_rows WHERE key = ANY (keys)
     )
 $$;
 COMMENT ON FUNCTION sought_rows IS
@@ -139,7 +139,7 @@ DECLARE
     -- The reason with which newly found rows are recorded as owed.
     reason text := CASE
         WHEN in_lookback THEN 'due'
-        WHEN this_batch.horizon < (SELECT checked_since FROM row_records WHERE id = this_batch.record_id) THEN 'unsure'
+        WHEN this_batch.horizon < (SELECT checked_since FROM ledgers WHERE id = this_batch.ledger_id) THEN 'unsure'
         ELSE 'late'
     END;
     -- Only the rows that this leaves over need the comparison below.
@@ -279,21 +279,21 @@ BEGIN
         FROM edited
         WHERE reused_at IS NOT NULL OR (this_batch.send = 'once' AND standing = 'delivered')
     ) AS suspect;
-    PERFORM note_changed_rows(this_batch.record_id, keys, unpriced, changed_keys, change_hashes);
+    PERFORM note_changed_rows(this_batch.ledger_id, keys, unpriced, changed_keys, change_hashes);
     IF owed IS NULL THEN
         RETURN;
     END IF;
     -- The ledger is locked only now, so that builds do not wait for the comparison above.
-    PERFORM FROM row_records WHERE id = this_batch.record_id FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE id = this_batch.ledger_id FOR NO KEY UPDATE;
     -- Note that these owed rows are still in the source. A due row that was missing becomes late if it has come back
     -- beyond the lookback.
-    UPDATE row_debts
+    UPDATE owed_rows
     SET seen_by = of_batch, is_missing = false,
         why = CASE WHEN why <> 'due' THEN why WHEN in_lookback THEN 'due' ELSE 'late' END
     WHERE key = ANY (owed) AND (why IN ('late', 'unsure') OR (why = 'due' AND is_missing));
     -- `balanced_by` stays null once a build could have taken the row, because only rows that no build has found are
     -- withdrawn automatically.
-    INSERT INTO row_debts AS owed_row (key, batch_id, owed_by, digest, why, seen_by, balanced_by, amount, currency)
+    INSERT INTO owed_rows AS owed_row (key, batch_id, owed_by, digest, why, seen_by, balanced_by, amount, currency)
     SELECT DISTINCT ON (key) key, of_batch, (SELECT id_range_of(this_batch)), digest, reason, of_batch, of_batch,
            amount,
            CASE WHEN amount IS NOT NULL THEN currency END
@@ -303,13 +303,13 @@ BEGIN
         amount = excluded.amount, currency = excluded.currency
     WHERE owed_row.balanced_by < of_batch OR owed_row.amount IS NULL AND excluded.amount IS NOT NULL;
     UPDATE row_batches
-    SET has_debts = true
-    WHERE id = of_batch AND NOT has_debts AND (SELECT true FROM row_debts WHERE batch_id = of_batch LIMIT 1);
+    SET has_owed_rows = true
+    WHERE id = of_batch AND NOT has_owed_rows AND (SELECT true FROM owed_rows WHERE batch_id = of_batch LIMIT 1);
     -- A withdrawn row that has come back is sent however old it is, unless it was marked as needing a decision.
-    come_back := end_withdrawals(this_batch.record_id, owed);
+    come_back := end_withdrawals(this_batch.ledger_id, owed);
     PERFORM make_due(come_back) WHERE come_back IS NOT NULL AND NOT are_related;
     -- A build may have taken some of these rows since the comparison. They are owed only until its file arrives.
-    PERFORM link_owed_rows(this_batch.record_id, owed);
+    PERFORM link_owed_rows(this_batch.ledger_id, owed);
 END $$;
 COMMENT ON FUNCTION balance_rows IS
     'Compares a chunk of source rows with the ledger, and records those that no file has as owed. in_lookback says '
@@ -326,14 +326,14 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     destination uuid := (
         SELECT destination_id
-        FROM row_records
-        WHERE id = (SELECT record_id FROM row_batches WHERE id = (SELECT batch_id FROM row_debts WHERE key = keys[1]))
+        FROM ledgers
+        WHERE id = (SELECT ledger_id FROM row_batches WHERE id = (SELECT batch_id FROM owed_rows WHERE key = keys[1]))
     );
 BEGIN
-    PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
     IF since_batch IS NOT NULL AND EXISTS (
         SELECT key
-        FROM row_records AS ledger, LATERAL (SELECT * FROM owed_rows_in(ledger.id) OFFSET 0) AS missed
+        FROM ledgers AS ledger, LATERAL (SELECT * FROM owed_rows_in(ledger.id) OFFSET 0) AS missed
         WHERE destination_id = destination AND why IN ('late', 'unsure') AND seen_by >= since_batch
         EXCEPT
         SELECT unnest(keys)
@@ -341,7 +341,7 @@ BEGIN
         RETURN;
     END IF;
     PERFORM make_due(keys);
-    PERFORM note_rows_made_due(id) FROM row_records WHERE destination_id = destination;
+    PERFORM note_rows_made_due(id) FROM ledgers WHERE destination_id = destination;
 END $$;
 COMMENT ON FUNCTION send_rows_that_came_back IS
     'Makes these rows of one destination due, which were withdrawn and are recorded as late. If since_batch is given, '
@@ -370,8 +370,8 @@ BEGIN
     SELECT CASE WHEN this_batch.since < checked_since THEN 'unsure' ELSE 'late' END,
            this_batch.period IS NOT NULL OR coalesce(this_batch.since < earliest_safe_watermark(ledger), false)
     INTO reason, may_be_incomplete
-    FROM row_records AS ledger
-    WHERE id = this_batch.record_id
+    FROM ledgers AS ledger
+    WHERE id = this_batch.ledger_id
     FOR NO KEY UPDATE;
     IF may_be_incomplete AND reports_purged THEN
         reason := 'unsure';
@@ -390,7 +390,7 @@ BEGIN
     FROM classify_offered_rows(this_batch, keys, digests) AS one,
          LATERAL (SELECT (SELECT needs_decision FROM withdrawn_rows WHERE key = one.key) OFFSET 0) AS withdrawn,
          coalesce(
-             (SELECT why = 'late' OR (are_related AND seen_by >= of_batch) FROM row_debts WHERE key = one.key),
+             (SELECT why = 'late' OR (are_related AND seen_by >= of_batch) FROM owed_rows WHERE key = one.key),
              withdrawn.needs_decision OR (are_related AND NOT withdrawn.needs_decision)
          ) AS must_wait
     WHERE verdict IN ('take', 'defer') AND must_wait IS NOT FALSE;
@@ -399,15 +399,15 @@ BEGIN
     END IF;
     -- The rows get a balance's batch of their own, so that the build's delivery does not owe them.
     INSERT INTO row_batches (
-        record_id, kind, send, is_open, scope_digest, period_end, since, horizon, built_at, has_debts
+        ledger_id, kind, send, is_open, scope_digest, period_end, since, horizon, built_at, has_owed_rows
     )
     VALUES (
-        this_batch.record_id, 'balance', this_batch.send, false, this_batch.scope_digest,
+        this_batch.ledger_id, 'balance', this_batch.send, false, this_batch.scope_digest,
         this_batch.period_end, this_batch.since, this_batch.since,
         clock_timestamp(), true
     )
     RETURNING * INTO report;
-    INSERT INTO row_debts (key, batch_id, owed_by, digest, why, seen_by, balanced_by)
+    INSERT INTO owed_rows (key, batch_id, owed_by, digest, why, seen_by, balanced_by)
     SELECT DISTINCT ON (key) key, report.id, (SELECT id_range_of(report)), digest, reason, report.id, report.id
     FROM unnest(reported, reported_digests) AS one (key, digest)
     ON CONFLICT (key) DO UPDATE
@@ -423,8 +423,8 @@ GRANT EXECUTE ON FUNCTION report_old_rows TO waybill_worker;
 CREATE FUNCTION store_row_keys(of_batch bigint, key_values jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
-    UPDATE row_debts SET words = ARRAY(SELECT jsonb_array_elements_text(key_values -> key::text))
+    PERFORM FROM ledgers WHERE id = (SELECT ledger_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
+    UPDATE owed_rows SET words = ARRAY(SELECT jsonb_array_elements_text(key_values -> key::text))
     WHERE key = ANY (ARRAY(SELECT jsonb_object_keys(key_values)::uuid)) AND words IS NULL;
     UPDATE answer_rows SET row_key = ARRAY(SELECT jsonb_array_elements_text(key_values -> row_digest::text))
     WHERE row_digest = ANY (ARRAY(SELECT jsonb_object_keys(key_values)::uuid)) AND result = 'refused'
@@ -441,7 +441,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     this_batch row_batches;
 BEGIN
-    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE id = (SELECT ledger_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
     UPDATE row_batches SET built_at = clock_timestamp() WHERE id = of_batch AND kind = 'balance'
     RETURNING * INTO this_batch;
     PERFORM withdraw_unseen_rows(this_batch);
@@ -451,7 +451,7 @@ BEGIN
         WHERE batch_id = ANY (ARRAY(
             SELECT id
             FROM row_batches
-            WHERE record_id = this_batch.record_id AND scope_digest = this_batch.scope_digest
+            WHERE ledger_id = this_batch.ledger_id AND scope_digest = this_batch.scope_digest
               AND withdrawn_at IS NOT NULL
         ))
     );

@@ -28,17 +28,17 @@ CREATE FUNCTION note_changed_rows(
 RETURNS void LANGUAGE plpgsql SET enable_seqscan = off AS $$
 BEGIN
     -- Usually there is nothing to add or remove, and the ledger need not be locked.
-    IF changed_keys IS NULL AND (SELECT true FROM changed_rows WHERE record_id = of_ledger LIMIT 1) IS NULL THEN
+    IF changed_keys IS NULL AND (SELECT true FROM changed_rows WHERE ledger_id = of_ledger LIMIT 1) IS NULL THEN
         RETURN;
     END IF;
-    PERFORM FROM row_records WHERE id = of_ledger FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE id = of_ledger FOR NO KEY UPDATE;
     -- Remove the changes that were undone. A row whose sent amount was purged stays listed, because nothing can show
     -- that its amount is the same again.
     DELETE FROM changed_rows
     WHERE key = ANY (ARRAY(
         SELECT key FROM changed_rows WHERE key = ANY (compared) EXCEPT SELECT unnest(changed_keys || unpriced)
     ));
-    INSERT INTO changed_rows AS earlier (key, record_id, digest)
+    INSERT INTO changed_rows AS earlier (key, ledger_id, digest)
     SELECT DISTINCT ON (key) key, of_ledger, digest FROM unnest(changed_keys, change_hashes) AS one (key, digest)
     ON CONFLICT (key) DO UPDATE
     SET digest = excluded.digest, found_at = excluded.found_at
@@ -53,8 +53,8 @@ CREATE FUNCTION rows_changed_at(destination uuid) RETURNS timestamptz
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN (
-        SELECT max((SELECT max(found_at) FROM changed_rows WHERE record_id = ledger.id))
-        FROM row_records AS ledger
+        SELECT max((SELECT max(found_at) FROM changed_rows WHERE ledger_id = ledger.id))
+        FROM ledgers AS ledger
         WHERE destination_id = destination AND retired_at IS NULL AND send = 'once'
     );
 END $$;

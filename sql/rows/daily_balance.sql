@@ -11,8 +11,8 @@ BEGIN
     -- the host dies during the balance, the next one begins an hour later.
     INSERT INTO row_balances (destination_id, due_at, query_digest)
     SELECT destination_id, min(began_at) + interval '1 day', query_digests[array_position(served, destination_id)]
-    FROM row_records AS ledger,
-         LATERAL (SELECT began_at FROM row_batches WHERE record_id = ledger.id ORDER BY id LIMIT 1) AS first
+    FROM ledgers AS ledger,
+         LATERAL (SELECT began_at FROM row_batches WHERE ledger_id = ledger.id ORDER BY id LIMIT 1) AS first
     WHERE destination_id = ANY (served)
     GROUP BY destination_id
     ON CONFLICT DO NOTHING;
@@ -26,7 +26,7 @@ BEGIN
         JOIN row_balances AS last ON last.destination_id = host.id
         JOIN destinations USING (id)
         JOIN destination_versions AS version
-            ON version.destination_id = host.id AND in_force_since IS NOT NULL AND version.query_digest = host.digest
+            ON version.destination_id = host.id AND active_since IS NOT NULL AND version.query_digest = host.digest
         WHERE enabled
           AND CASE
               WHEN due_at <= clock_timestamp() OR last.query_digest <> host.digest THEN is_balanced_daily(host.id)
@@ -56,15 +56,15 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 BEGIN
     -- The ledger may have lost rows in a restore or a change of its key. Back to this horizon, the balance has recorded
     -- all of those as unsure, so any further row that turns up in that range is merely late.
-    UPDATE row_records AS ledger
+    UPDATE ledgers AS ledger
     SET checked_since = reached.horizon
     FROM (
-        SELECT record_id, max(horizon) AS horizon
+        SELECT ledger_id, max(horizon) AS horizon
         FROM row_batches
         WHERE id = ANY (batches) AND built_at IS NOT NULL
-        GROUP BY record_id
+        GROUP BY ledger_id
     ) AS reached
-    WHERE ledger.id = reached.record_id AND reached.horizon < checked_since AND NOT failed;
+    WHERE ledger.id = reached.ledger_id AND reached.horizon < checked_since AND NOT failed;
     INSERT INTO row_balances AS last (
         destination_id, due_at, query_digest, ended_at, sentence, has_failed, why_incomplete, figures
     )

@@ -13,12 +13,12 @@ BEGIN
     -- The skip keeps the earliest :delivered_until with which one of the rows was found: `since` for a build, and
     -- `horizon` for a balance. If a person later sends the rows after all, the query reads back that far.
     INSERT INTO row_batches (
-        record_id, kind, decided_by, reason, send, built_at, is_open, rows_read, rows_taken, since, scope_digest
+        ledger_id, kind, decided_by, reason, send, built_at, is_open, rows_read, rows_taken, since, scope_digest
     )
     SELECT of_ledger, 'skip', person, stated_reason, send, clock_timestamp(), false, cardinality(keys),
            cardinality(keys), least(since, horizon), scope_digest
     FROM row_batches
-    WHERE id IN (SELECT batch_id FROM row_debts WHERE key = ANY (keys))
+    WHERE id IN (SELECT batch_id FROM owed_rows WHERE key = ANY (keys))
     ORDER BY least(since, horizon) LIMIT 1
     RETURNING id
     INTO skip;
@@ -39,8 +39,8 @@ BEGIN
     INSERT INTO row_entries (key, digest, batch_id, position)
     SELECT one.key, digest, skip, place - 1
     FROM unnest(keys) WITH ORDINALITY AS one (key, place),
-         LATERAL (SELECT digest FROM row_debts WHERE key = one.key LIMIT 1) AS owed_row;
-    DELETE FROM row_debts WHERE key = ANY (keys);
+         LATERAL (SELECT digest FROM owed_rows WHERE key = one.key LIMIT 1) AS owed_row;
+    DELETE FROM owed_rows WHERE key = ANY (keys);
     PERFORM confirm_new_ledger(of_ledger);
     PERFORM audit_row_decision(
         skip, int4multirange(int4range(0, cardinality(keys))), person, stated_reason,
@@ -56,7 +56,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
-    PERFORM FROM row_records WHERE destination_id = this_job.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE destination_id = this_job.destination_id ORDER BY id FOR NO KEY UPDATE;
     UPDATE row_batches
     SET holds_returned = puts_on_hold
     WHERE id = ANY (ARRAY(SELECT id FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job))));
@@ -78,18 +78,18 @@ DECLARE
     keys uuid[];
 BEGIN
     FOR batch IN
-        SELECT * FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) ORDER BY record_id, id
+        SELECT * FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) ORDER BY ledger_id, id
     LOOP
-        PERFORM FROM row_records WHERE id = batch.record_id FOR NO KEY UPDATE;
+        PERFORM FROM ledgers WHERE id = batch.ledger_id FOR NO KEY UPDATE;
         -- The argument true (may_owe_again) lets a batch close, and makes its rows owed again if they did not arrive.
-        PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = batch.record_id AND is_open;
+        PERFORM review_row_batch(id, true) FROM row_batches WHERE ledger_id = batch.ledger_id AND is_open;
         -- The owed rows must be up to date first. Returning 1 makes the caller call again.
-        IF update_owed_rows(batch.record_id) THEN
+        IF update_owed_rows(batch.ledger_id) THEN
             RETURN 1;
         END IF;
         keys := ARRAY(
             SELECT key
-            FROM owed_rows_in(batch.record_id)
+            FROM owed_rows_in(batch.ledger_id)
             WHERE owed_by @> batch.id
               -- A decision about this delivery covers a surplus row only if it needs a person.
               AND (needs_person OR NOT (is_surplus AND batch_id = batch.id))
@@ -108,10 +108,10 @@ BEGIN
             WHERE id = batch.id AND decision = 'written_off' AND selected IS NULL;
             CONTINUE;
         ELSIF decision = 'written_off' THEN
-            PERFORM write_off(batch.record_id, keys, person, stated_reason, of_job);
+            PERFORM write_off(batch.ledger_id, keys, person, stated_reason, of_job);
         ELSE
-            UPDATE row_debts SET why = CASE decision WHEN 'held' THEN 'held' ELSE 'due' END WHERE key = ANY (keys);
-            PERFORM note_rows_made_due(batch.record_id) WHERE decision = 'owed';
+            UPDATE owed_rows SET why = CASE decision WHEN 'held' THEN 'held' ELSE 'due' END WHERE key = ANY (keys);
+            PERFORM note_rows_made_due(batch.ledger_id) WHERE decision = 'owed';
         END IF;
         RETURN cardinality(keys);
     END LOOP;
@@ -130,12 +130,12 @@ BEGIN
     PERFORM extend_lookback_for(keys);
     -- Advancing `seen_by` keeps a build that is already running from marking the row as missing.
     WITH made_due AS (
-        UPDATE row_debts SET why = 'due', is_missing = false, seen_by = (SELECT max(id) FROM row_batches)
+        UPDATE owed_rows SET why = 'due', is_missing = false, seen_by = (SELECT max(id) FROM row_batches)
         WHERE key = ANY (keys) AND why IN ('late', 'unsure', 'held')
         RETURNING batch_id
     )
     SELECT min(batch_id) INTO origin FROM made_due;
-    PERFORM note_rows_made_due(record_id) FROM row_batches WHERE id = origin;
+    PERFORM note_rows_made_due(ledger_id) FROM row_batches WHERE id = origin;
 END $$;
 COMMENT ON FUNCTION make_due IS
     'Makes these rows of one ledger due for the next file if they are late, unsure or on hold. For late and unsure '
@@ -146,7 +146,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
-    PERFORM FROM row_records WHERE destination_id = this_job.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE destination_id = this_job.destination_id ORDER BY id FOR NO KEY UPDATE;
     PERFORM withdraw_rows(array_agg(key))
     FROM (
         SELECT key
@@ -166,7 +166,7 @@ CREATE FUNCTION owed_rows_among(keys uuid[], wants_due boolean) RETURNS uuid[]
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT ARRAY(
         SELECT key
-        FROM row_debts
+        FROM owed_rows
         WHERE key = ANY (keys)
           AND CASE
               WHEN wants_due THEN why NOT IN ('late', 'unsure')

@@ -28,7 +28,7 @@ BEGIN
         FROM (
             SELECT later
             FROM public.row_batches AS later
-            WHERE record_id = batch.record_id AND coalesce(built_at, 'infinity') >= batch.returned_at
+            WHERE ledger_id = batch.ledger_id AND coalesce(built_at, 'infinity') >= batch.returned_at
             ORDER BY coalesce(built_at, 'infinity') LIMIT 1000
         ) AS next,
              public.status_of_batch(later) AS batch_status
@@ -75,7 +75,7 @@ BEGIN
         -- A restore may have lost later events about these rows.
         'is_before_loss', was_lost_since(this_job.created_at),
         'has_purged_rows', EXISTS (
-            SELECT FROM row_records
+            SELECT FROM ledgers
             WHERE destination_id = this_job.destination_id AND retired_at IS NULL AND purged_until IS NOT NULL
         ),
         'sums', (SELECT sums FROM sums_of(file_jobs)),
@@ -113,14 +113,14 @@ BEGIN
             )
             FROM rows_in_file_of(this_job) AS carried
             JOIN row_batches AS batch ON batch.id = carried.batch_id
-            JOIN row_records AS ledger ON ledger.id = batch.record_id
+            JOIN ledgers AS ledger ON ledger.id = batch.ledger_id
             ORDER BY ledger.query
         ),
         -- A query that uses :period_start hides older rows, so a later job may not get the rows of this one.
         'depends_on_period', EXISTS (
             SELECT FROM destination_versions
             WHERE destination_id = this_job.destination_id
-              AND in_force_since IS NOT NULL
+              AND active_since IS NOT NULL
               AND 'period_start' = ANY (parameters)
         )
     ) || (
@@ -162,10 +162,10 @@ BEGIN
         SELECT batch.id, batch.send, own.positions, ledger.query
         FROM public.rows_in_file_of(this_job) AS own
         JOIN public.row_batches AS batch ON batch.id = own.batch_id
-        JOIN public.row_records AS ledger ON ledger.id = batch.record_id
+        JOIN public.ledgers AS ledger ON ledger.id = batch.ledger_id
         WHERE this_job.status = 'Completed'
           AND batch.send <> 'all'
-          AND EXISTS (SELECT FROM public.row_batches WHERE record_id = batch.record_id AND revived_at > batch.began_at)
+          AND EXISTS (SELECT FROM public.row_batches WHERE ledger_id = batch.ledger_id AND revived_at > batch.began_at)
     LOOP
         RETURN QUERY
         WITH own AS MATERIALIZED (

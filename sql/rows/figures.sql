@@ -63,11 +63,11 @@ BEGIN
             UNION ALL
             SELECT figure, ledger.query, priced.currency, 1, priced.amount
             FROM unnest(unsent) AS one
-            CROSS JOIN LATERAL (SELECT batch_id FROM row_debts WHERE key = one AND needs_person LIMIT 1) AS owed_row
+            CROSS JOIN LATERAL (SELECT batch_id FROM owed_rows WHERE key = one AND needs_person LIMIT 1) AS owed_row
             CROSS JOIN LATERAL (
                 SELECT query
-                FROM row_records
-                WHERE id = (SELECT record_id FROM row_batches WHERE id = owed_row.batch_id)
+                FROM ledgers
+                WHERE id = (SELECT ledger_id FROM row_batches WHERE id = owed_row.batch_id)
                 OFFSET 0
             ) AS ledger
             LEFT JOIN LATERAL amounts_of_owed_rows(ARRAY[one]) AS priced ON true

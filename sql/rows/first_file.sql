@@ -9,11 +9,11 @@ CREATE FUNCTION has_new_ledger(destination uuid) RETURNS boolean
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN NOT EXISTS (
-        SELECT FROM row_records AS ledger
+        SELECT FROM ledgers AS ledger
         WHERE destination_id = destination
           -- A person has answered a question about the ledger, confirmed it, or marked rows as already sent.
           AND (last_answer IS NOT NULL OR checked_since > '-infinity' OR EXISTS (
-              SELECT FROM row_batches WHERE record_id = ledger.id AND kind = 'skip' AND built_at IS NOT NULL
+              SELECT FROM row_batches WHERE ledger_id = ledger.id AND kind = 'skip' AND built_at IS NOT NULL
           ))
     ) AND (
         SELECT true
@@ -29,10 +29,10 @@ GRANT EXECUTE ON FUNCTION has_new_ledger TO waybill_worker;
 CREATE FUNCTION note_earlier_files(destination uuid, folder text, folded_names text[]) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
     -- Other destinations of the bundle may deliver to the same folder, so a name that any job of this installation has
     -- used does not count, even if a purge has left only its digest.
-    UPDATE row_records
+    UPDATE ledgers
     SET lacks_earlier_files = true
     WHERE destination_id = destination
       AND retired_at IS NULL
@@ -62,9 +62,9 @@ COMMENT ON FUNCTION was_started_by_schedule IS
 
 CREATE FUNCTION note_first_rows(of_batch bigint, found_rows bigint) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    UPDATE row_records
+    UPDATE ledgers
     SET question = 'first_file', question_about = found_rows
-    WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) AND confirmed_at IS NULL AND question IS NULL
+    WHERE id = (SELECT ledger_id FROM row_batches WHERE id = of_batch) AND confirmed_at IS NULL AND question IS NULL
 $$;
 COMMENT ON FUNCTION note_first_rows IS
     'Makes jobs wait because the query of this batch has returned rows, unless its ledger was confirmed meanwhile. '
@@ -73,13 +73,13 @@ GRANT EXECUTE ON FUNCTION note_first_rows TO waybill_worker;
 
 CREATE FUNCTION confirm_new_ledger(of_ledger integer) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    ledger row_records;
+    ledger ledgers;
 BEGIN
-    SELECT * INTO ledger FROM row_records WHERE id = of_ledger AND confirmed_at IS NULL FOR NO KEY UPDATE;
+    SELECT * INTO ledger FROM ledgers WHERE id = of_ledger AND confirmed_at IS NULL FOR NO KEY UPDATE;
     IF NOT FOUND THEN
         RETURN;
     END IF;
-    UPDATE row_records
+    UPDATE ledgers
     SET confirmed_at = clock_timestamp(), question = nullif(question, 'first_file')
     WHERE id = of_ledger;
     -- The limit keeps the transaction short. Further jobs go on at their next regular wake-up.
@@ -101,7 +101,7 @@ DECLARE
 BEGIN
     FOR unconfirmed IN
         SELECT id
-        FROM row_records
+        FROM ledgers
         WHERE destination_id = NEW.destination_id AND retired_at IS NULL AND confirmed_at IS NULL
         ORDER BY id
     LOOP

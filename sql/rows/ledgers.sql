@@ -15,28 +15,28 @@ BEGIN
     -- its ledger.
     FOR renamed IN
         SELECT min(ledger.query) AS former, min(rule.key) AS name, ledger.row_key
-        FROM row_records AS ledger
+        FROM ledgers AS ledger
         JOIN jsonb_each(queries) AS rule ON rule.value -> 'row_key' = to_jsonb(ledger.row_key)
         WHERE destination_id = NEW.id
           AND retired_at IS NULL
           AND NOT queries ? ledger.query
           AND NOT EXISTS (
-              SELECT FROM row_records WHERE destination_id = NEW.id AND query = rule.key AND row_key = ledger.row_key
+              SELECT FROM ledgers WHERE destination_id = NEW.id AND query = rule.key AND row_key = ledger.row_key
           )
         GROUP BY ledger.row_key
         HAVING count(*) = 1
     LOOP
-        UPDATE row_records
+        UPDATE ledgers
         SET query = renamed.name
         WHERE destination_id = NEW.id AND query = renamed.former AND row_key = renamed.row_key;
-        UPDATE row_records
+        UPDATE ledgers
         SET former_query = renamed.name
         WHERE destination_id = NEW.id AND former_query = renamed.former;
         UPDATE answers
         SET rules = rules || jsonb_build_object('query', renamed.name)
         WHERE destination_id = NEW.id AND rules ->> 'query' = renamed.former;
     END LOOP;
-    UPDATE row_records
+    UPDATE ledgers
     SET retired_at = clock_timestamp()
     WHERE destination_id = NEW.id
       AND retired_at IS NULL
@@ -46,9 +46,9 @@ BEGIN
     UPDATE row_batches
     SET latest_creation = NULL
     WHERE latest_creation IS NOT NULL
-      AND record_id IN (
+      AND ledger_id IN (
           SELECT id
-          FROM row_records
+          FROM ledgers
           WHERE destination_id = NEW.id
             AND queries #> ARRAY[query, 'created']
                 IS DISTINCT FROM OLD.rules #> ARRAY['rows', 'queries', query, 'created']
@@ -58,7 +58,7 @@ BEGIN
     --
     -- A row key that appears during recovery mode may have been in use after the backup was made. Its ledger gets
     -- `known_system` 0, so that it waits like a restored one.
-    INSERT INTO row_records AS ledger (
+    INSERT INTO ledgers AS ledger (
         destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline
     )
     SELECT NEW.id, rule.key, ARRAY(SELECT jsonb_array_elements_text(rule.value -> 'row_key')), rule.value ->> 'send',
@@ -80,8 +80,8 @@ BEGIN
                     SELECT FROM export_jobs
                     WHERE destination_id = NEW.id AND (status = 'Running' OR delivery_authorized_at > ledger.retired_at)
                     UNION ALL
-                    SELECT FROM row_records AS other
-                    JOIN row_batches ON record_id = other.id
+                    SELECT FROM ledgers AS other
+                    JOIN row_batches ON ledger_id = other.id
                     WHERE other.destination_id = NEW.id AND kind = 'skip' AND built_at > ledger.retired_at
                 )
             );
@@ -109,7 +109,7 @@ CREATE FUNCTION written_off_rows(of_ledger integer) RETURNS bigint LANGUAGE sql 
             0
         )
         FROM row_batches
-        WHERE record_id = of_ledger AND kind = 'skip' AND built_at IS NOT NULL
+        WHERE ledger_id = of_ledger AND kind = 'skip' AND built_at IS NOT NULL
     ) + (
         -- Refused rows are written off by dismissing the problem of their delivery.
         SELECT count(*)
@@ -119,8 +119,8 @@ CREATE FUNCTION written_off_rows(of_ledger integer) RETURNS bigint LANGUAGE sql 
                  LATERAL (SELECT key FROM row_entries WHERE batch_id = batch.id AND is_current OFFSET 0) AS entry
             WHERE closed_as = 'dismissed'
               AND state IN ('rows_refused', 'contradicted')
-              AND batch.record_id = of_ledger
-              AND destination_id = (SELECT destination_id FROM row_records WHERE id = of_ledger)
+              AND batch.ledger_id = of_ledger
+              AND destination_id = (SELECT destination_id FROM ledgers WHERE id = of_ledger)
         ))
         WHERE standing = 'written_off'
     )
@@ -130,7 +130,7 @@ COMMENT ON FUNCTION written_off_rows IS
 
 CREATE FUNCTION former_write_offs(destination uuid) RETURNS bigint LANGUAGE sql STABLE AS $$
     SELECT coalesce(sum(written_off_rows(id)), 0)
-    FROM row_records
+    FROM ledgers
     WHERE destination_id = destination
       AND retired_at IS NOT NULL
       AND coalesce(receiver = active_receiver(destination), true)
@@ -141,7 +141,7 @@ COMMENT ON FUNCTION former_write_offs IS
 
 CREATE FUNCTION require_ledger_confirmation(of_ledger integer) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    UPDATE row_records SET lacks_earlier_files = true WHERE id = of_ledger
+    UPDATE ledgers SET lacks_earlier_files = true WHERE id = of_ledger
 $$;
 COMMENT ON FUNCTION require_ledger_confirmation IS 'Makes jobs wait until a person has confirmed the ledger.';
 GRANT EXECUTE ON FUNCTION require_ledger_confirmation TO waybill_worker;
@@ -158,14 +158,14 @@ BEGIN
     SET needs_decision = true
     WHERE batch_id = ANY (ARRAY(
         SELECT origin.id
-        FROM (SELECT * FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE) AS ledger
-        JOIN row_batches AS origin ON record_id = ledger.id AND withdrawn_at IS NOT NULL
+        FROM (SELECT * FROM ledgers WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE) AS ledger
+        JOIN row_batches AS origin ON ledger_id = ledger.id AND withdrawn_at IS NOT NULL
         WHERE why_rows_wait(destination) IN ('restored', 'earlier_files')
     ));
     -- With `checked_since` at 'infinity', a balance reports unknown rows beyond the lookback as possibly sent, and not
     -- merely as late. Under send = "changes", builds use `restored_after` to send rows again whose latest sent version
     -- may have been lost.
-    UPDATE row_records AS ledger
+    UPDATE ledgers AS ledger
     SET lacks_earlier_files = false, known_system = here.system, known_timeline = here.timeline,
         confirmed_at = coalesce(confirmed_at, clock_timestamp()), question = nullif(question, 'first_file'),
         checked_since = CASE

@@ -8,7 +8,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                 AND description ->> 'rules.keep_clear_text' IS DISTINCT FROM 'true'
             FROM destination_versions
             WHERE destination_id = destination
-            ORDER BY in_force_since IS NULL, chosen_at DESC NULLS LAST
+            ORDER BY active_since IS NULL, chosen_at DESC NULLS LAST
             LIMIT 1
         ),
         false
@@ -85,9 +85,9 @@ GRANT EXECUTE ON FUNCTION keys_of_owed_rows TO waybill_api;
 CREATE FUNCTION keys_of_skipped_rows(destinations uuid[], max_rows integer) RETURNS SETOF uuid
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
     SELECT entry.key
-    FROM row_records AS ledger,
+    FROM ledgers AS ledger,
          LATERAL (
-             SELECT id FROM row_batches WHERE record_id = ledger.id AND kind = 'skip' AND built_at IS NOT NULL OFFSET 0
+             SELECT id FROM row_batches WHERE ledger_id = ledger.id AND kind = 'skip' AND built_at IS NOT NULL OFFSET 0
          ) AS skip,
          LATERAL (SELECT key FROM row_entries WHERE batch_id = skip.id AND is_current OFFSET 0) AS entry
     WHERE ledger.destination_id = ANY (destinations)
@@ -115,7 +115,7 @@ BEGIN
         RETURN jsonb_build_object('at', skip.built_at, 'by', skip.decided_by, 'reason', skip.reason);
     END IF;
     RETURN (
-        SELECT jsonb_build_object('at', closed_at, 'by', dismissed_by, 'reason', dismissed_because)
+        SELECT jsonb_build_object('at', closed_at, 'by', given_up_by, 'reason', given_up_because)
         FROM export_jobs AS job,
              LATERAL (
                  SELECT * FROM problems
@@ -161,7 +161,7 @@ BEGIN
     )
     FROM status_of_rows(keys) AS status
     LEFT JOIN LATERAL (
-        SELECT * FROM row_debts WHERE key = keys[place] AND carried_by IS NULL LIMIT 1
+        SELECT * FROM owed_rows WHERE key = keys[place] AND carried_by IS NULL LIMIT 1
     ) AS owed_row ON true
     LEFT JOIN LATERAL amounts_of_owed_rows(ARRAY[owed_row.key]) AS owed ON true
     CROSS JOIN LATERAL (
@@ -169,7 +169,7 @@ BEGIN
         ORDER BY id = owed_row.batch_id DESC, kind = 'file' DESC, id DESC
         LIMIT 1
     ) AS batch
-    CROSS JOIN LATERAL (SELECT * FROM row_records WHERE id = batch.record_id OFFSET 0) AS ledger
+    CROSS JOIN LATERAL (SELECT * FROM ledgers WHERE id = batch.ledger_id OFFSET 0) AS ledger
     LEFT JOIN LATERAL (
         SELECT priced.*
         FROM entries_of_row(keys[place]) AS entry,

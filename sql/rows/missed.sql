@@ -1,13 +1,13 @@
 -- Lets a person send or write off missed rows, as `waybill partner balance --send` and `--write-off` do. These are owed
 -- rows that no regular run would send, and that no decision about a delivery covers.
 
-CREATE FUNCTION missed_rows(of_ledger integer, to_send boolean) RETURNS SETOF row_debts LANGUAGE sql STABLE AS $$
+CREATE FUNCTION missed_rows(of_ledger integer, to_send boolean) RETURNS SETOF owed_rows LANGUAGE sql STABLE AS $$
     SELECT owed_row.*
     FROM public.owed_rows_in(of_ledger) AS owed_row,
          -- A retired destination builds no more files. A row that a balance found has no job, and so no delivery
          -- through which a person could decide about it.
          LATERAL (
-             SELECT (SELECT public.is_retired(destination_id) FROM public.row_records WHERE id = of_ledger),
+             SELECT (SELECT public.is_retired(destination_id) FROM public.ledgers WHERE id = of_ledger),
                     (SELECT job_id IS NULL FROM public.row_batches WHERE id = owed_row.batch_id)
          ) AS facts (has_no_next_file, has_no_job)
     WHERE (needs_person OR (has_no_next_file AND carried_by IS NULL))
@@ -29,7 +29,7 @@ RETURNS TABLE (kind text, query text, currency text, count bigint, total text, d
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
     SELECT CASE WHEN to_send AND is_missing THEN 'absent' ELSE 'present' END, ledger.query, currency, count(*),
            sum(amount)::text, bit_xor(uuid_hash_extended(key, 0))
-    FROM row_records AS ledger, LATERAL (SELECT * FROM missed_rows(ledger.id, to_send) OFFSET 0) AS missed
+    FROM ledgers AS ledger, LATERAL (SELECT * FROM missed_rows(ledger.id, to_send) OFFSET 0) AS missed
     WHERE destination_id = destination AND retired_at IS NULL
     GROUP BY 1, 2, 3
     ORDER BY 1, 2, 3
@@ -47,7 +47,7 @@ DECLARE
     keys uuid[];
     absent uuid[];
 BEGIN
-    PERFORM FROM row_records WHERE id = of_ledger FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE id = of_ledger FOR NO KEY UPDATE;
     SELECT array_agg(key), array_agg(key) FILTER (WHERE is_missing)
     INTO keys, absent
     FROM (SELECT * FROM missed_rows(of_ledger, to_send) LIMIT 16384) AS chosen;

@@ -14,7 +14,7 @@ CREATE FUNCTION has_sent_rows(of_ledger integer) RETURNS boolean LANGUAGE plpgsq
 BEGIN
     RETURN EXISTS (
         SELECT FROM row_batches AS batch
-        WHERE record_id = of_ledger
+        WHERE ledger_id = of_ledger
           AND rows_taken > 0
           AND NOT isempty(held)
           AND (
@@ -30,8 +30,8 @@ COMMENT ON FUNCTION has_sent_rows IS
     'True if a ledger has a row that was skipped, was or may have been sent, or is being sent. Until then, no change '
     'of settings can make the ledger wrong.';
 
-CREATE FUNCTION former_ledger(this_ledger row_records, source text) RETURNS integer LANGUAGE sql STABLE
-    RETURN (SELECT max(id) FROM row_records
+CREATE FUNCTION former_ledger(this_ledger ledgers, source text) RETURNS integer LANGUAGE sql STABLE
+    RETURN (SELECT max(id) FROM ledgers
             WHERE destination_id = (this_ledger).destination_id AND former_query = (this_ledger).query
               AND row_key = (this_ledger).row_key
               AND receiver = active_receiver(destination_id) AND (source IS NULL OR source = ANY (sources)));
@@ -39,7 +39,7 @@ COMMENT ON FUNCTION former_ledger IS
     'Returns the retired ledger that the query of this ledger had when it last delivered to the present receiver. If '
     'source is not null, that ledger must also have read from that source.';
 
-CREATE FUNCTION ledger_to_resume(this_ledger row_records) RETURNS integer LANGUAGE plpgsql STABLE AS $$
+CREATE FUNCTION ledger_to_resume(this_ledger ledgers) RETURNS integer LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN CASE why_ledger_waits(this_ledger)
         WHEN 'other_receiver' THEN former_ledger(this_ledger, NULL)
@@ -57,7 +57,7 @@ DECLARE
 BEGIN
     -- A ledger adopts the new receiver without a question if it has sent nothing, unless an earlier ledger for that
     -- receiver can be resumed.
-    UPDATE row_records AS ledger
+    UPDATE ledgers AS ledger
     SET receiver = new_version.receiver
     WHERE destination_id = new_version.destination_id
       AND retired_at IS NULL
@@ -67,13 +67,13 @@ BEGIN
       );
     -- A ledger from an earlier release has no recorded source, and adopts that of the next build. If the query's
     -- address is edited before that build, this placeholder makes the build ask whether the source is the same.
-    UPDATE row_records SET sources = '{the database at its former address}'
+    UPDATE ledgers SET sources = '{the database at its former address}'
     WHERE destination_id = new_version.destination_id AND sources = '{}' AND old_version.digest IS NOT NULL AND EXISTS (
         SELECT FROM unnest('{url,url_file,url_env}'::text[]) AS name, format('queries.%s.%s', query, name) AS key
         WHERE new_version.description -> key IS DISTINCT FROM old_version.description -> key);
     -- A query with both a new name and new SQL may return other rows under the same keys. This placeholder matches no
     -- source, so the next build asks.
-    UPDATE row_records
+    UPDATE ledgers
     SET sources = '{renamed_query}'
     WHERE destination_id = new_version.destination_id
       AND retired_at IS NULL
@@ -84,7 +84,7 @@ BEGIN
           WHERE key LIKE 'queries.%.sql' AND NOT new_version.description ? key
       );
     -- The edit may have undone the change that raised the question. If it has not, the next build asks again.
-    UPDATE row_records
+    UPDATE ledgers
     SET question = NULL
     WHERE destination_id = new_version.destination_id AND question <> 'takeover'
       AND new_version.digest <> old_version.digest;
@@ -107,7 +107,7 @@ BEGIN
         FROM destinations AS new
         JOIN destinations AS other ON other.tenant_id = new.tenant_id AND other.id <> new.id
         JOIN destination_versions AS other_version
-            ON other_version.destination_id = other.id AND other_version.in_force_since IS NOT NULL
+            ON other_version.destination_id = other.id AND other_version.active_since IS NOT NULL
         WHERE new.id = new_version.destination_id
           AND new.rules ? 'rows'
           AND (other.name = new.name OR other_version.receiver = new_version.receiver)
@@ -121,12 +121,12 @@ BEGIN
               )
           )
           AND EXISTS (
-              SELECT FROM row_records
+              SELECT FROM ledgers
               WHERE destination_id = other.id AND retired_at IS NULL AND send <> 'all' AND has_sent_rows(id)
           )
         ORDER BY other.name = new.name DESC, other_version.query_digest = new_version.query_digest DESC, other.enabled,
                  other.updated_at DESC LIMIT 1;
-        UPDATE row_records
+        UPDATE ledgers
         SET question = 'takeover', question_about = earlier
         WHERE destination_id = new_version.destination_id
           AND retired_at IS NULL
@@ -139,7 +139,7 @@ COMMENT ON FUNCTION sync_receiver IS
     'destination. Ledgers that have sent nothing adopt the new receiver. If the receiver has changed, it withdraws the '
     'approvals of unsent files. If the destination seems to replace another one, it raises the question takeover.';
 
-CREATE FUNCTION question_about_source(this_ledger row_records, source text, new_key_type text) RETURNS text
+CREATE FUNCTION question_about_source(this_ledger ledgers, source text, new_key_type text) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
     RETURN CASE
@@ -162,16 +162,16 @@ CREATE FUNCTION check_source_of_batch(
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
     this_batch row_batches := (SELECT one FROM row_batches AS one WHERE id = of_batch);
-    ledger row_records;
+    ledger ledgers;
     new_question text;
 BEGIN
-    SELECT * INTO ledger FROM row_records WHERE id = this_batch.record_id FOR NO KEY UPDATE;
+    SELECT * INTO ledger FROM ledgers WHERE id = this_batch.ledger_id FOR NO KEY UPDATE;
     IF ledger.key_type IS DISTINCT FROM new_key_type OR NOT source = ANY (ledger.sources) THEN
         new_question := question_about_source(ledger, source, new_key_type);
         IF new_question IS NULL THEN
-            UPDATE row_records SET sources = ARRAY[source], key_type = new_key_type WHERE id = ledger.id;
+            UPDATE ledgers SET sources = ARRAY[source], key_type = new_key_type WHERE id = ledger.id;
         ELSE
-            UPDATE row_records
+            UPDATE ledgers
             SET question = new_question,
                 question_about = CASE WHEN source = ANY (sources) THEN new_key_type ELSE source END
             WHERE id = ledger.id;
@@ -184,7 +184,7 @@ BEGIN
        AND complete_until < (
            SELECT coalesce(source_time, began_at)
            FROM row_batches
-           WHERE record_id = ledger.id AND rows_taken > 0 AND kind = 'file'
+           WHERE ledger_id = ledger.id AND rows_taken > 0 AND kind = 'file'
            ORDER BY id DESC LIMIT 1
        )
     THEN
@@ -204,27 +204,27 @@ COMMENT ON FUNCTION check_source_of_batch IS
     'file had.';
 GRANT EXECUTE ON FUNCTION check_source_of_batch TO waybill_worker;
 
-CREATE FUNCTION start_new_ledger(this_ledger row_records, of_question text) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION start_new_ledger(this_ledger ledgers, of_question text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     former integer := ledger_to_resume(this_ledger);
     -- In the time that a restore has lost, a person may have given the same answer, and rows may have been sent after
     -- it. The new ledger would lack those rows, so it needs confirmation.
     may_have_sent boolean := this_ledger.restored_after IS NOT NULL
         AND NOT EXISTS (
-            SELECT FROM row_batches WHERE record_id = this_ledger.id AND id > this_ledger.restored_after AND is_whole
+            SELECT FROM row_batches WHERE ledger_id = this_ledger.id AND id > this_ledger.restored_after AND is_whole
         );
 BEGIN
     -- The retired ledger gets another query name, because name and row key must be unique in a destination.
-    UPDATE row_records
+    UPDATE ledgers
     SET retired_at = clock_timestamp(), former_query = query, query = format('%s (former record %s)', query, id),
         question = NULL
     WHERE id = this_ledger.id;
-    UPDATE row_records
+    UPDATE ledgers
     SET retired_at = NULL, query = former_query, former_query = NULL, send = this_ledger.send
     WHERE id = former;
     -- Create an empty ledger only if there was none to resume. After a change of the key's type, the partner still has
     -- the old rows, so that ledger needs confirmation.
-    INSERT INTO row_records (
+    INSERT INTO ledgers (
         destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline, receiver, sources
     )
     SELECT this_ledger.destination_id, this_ledger.query, this_ledger.row_key, this_ledger.send,
@@ -238,26 +238,26 @@ COMMENT ON FUNCTION start_new_ledger IS
     'or else with an empty one. `of_question` is the question that was answered. People can still find the rows of the '
     'retired ledger.';
 
-CREATE FUNCTION take_over_ledger(this_ledger row_records) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION take_over_ledger(this_ledger ledgers) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    earlier row_records := (
+    earlier ledgers := (
         SELECT one
-        FROM row_records AS one
+        FROM ledgers AS one
         WHERE destination_id = this_ledger.question_about::uuid
           AND query = this_ledger.query
           AND row_key = this_ledger.row_key
           AND retired_at IS NULL
     );
 BEGIN
-    UPDATE row_records SET question = NULL, lacks_earlier_files = true WHERE id = this_ledger.id;
+    UPDATE ledgers SET question = NULL, lacks_earlier_files = true WHERE id = this_ledger.id;
     IF earlier.id IS NOT NULL THEN
         -- The two destinations swap ledgers. The earlier one gets the empty, unconfirmed ledger, so its jobs wait for a
         -- person if it is ever used again. The empty query name avoids a unique violation during the swap.
-        UPDATE row_records SET query = '' WHERE id = this_ledger.id;
-        UPDATE row_records
+        UPDATE ledgers SET query = '' WHERE id = this_ledger.id;
+        UPDATE ledgers
         SET destination_id = this_ledger.destination_id, send = this_ledger.send, receiver = this_ledger.receiver
         WHERE id = earlier.id;
-        UPDATE row_records
+        UPDATE ledgers
         SET destination_id = earlier.destination_id, send = earlier.send, receiver = earlier.receiver,
             query = earlier.query
         WHERE id = this_ledger.id;
@@ -271,50 +271,50 @@ CREATE FUNCTION answer_ledger_question(destination uuid, of_question text, is_ye
 RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    ledger row_records;
+    ledger ledgers;
 BEGIN
-    PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
     IF installation_in_recovery_mode() OR why_rows_wait(destination) IS DISTINCT FROM of_question THEN
         RETURN false;
     END IF;
     FOR ledger IN
         SELECT *
-        FROM row_records AS one
+        FROM ledgers AS one
         WHERE destination_id = destination AND retired_at IS NULL AND why_ledger_waits(one) = of_question
     LOOP
-        UPDATE row_records SET question = NULL WHERE id = ledger.id AND question = of_question;
+        UPDATE ledgers SET question = NULL WHERE id = ledger.id AND question = of_question;
         IF of_question = 'takeover' THEN
             PERFORM take_over_ledger(ledger) WHERE is_yes;
         ELSIF of_question = 'purged' AND ledger.question_about LIKE 'unbounded %' THEN
             -- An empty skip records the answer. Without a watermark, only a person can tell the old rows from new ones,
             -- so after a yes they must be skipped.
             INSERT INTO row_batches (
-                record_id, kind, decided_by, reason, send, built_at, is_open, scope_digest, lower_bound
+                ledger_id, kind, decided_by, reason, send, built_at, is_open, scope_digest, lower_bound
             )
             VALUES (
                 ledger.id, 'skip', person, why, ledger.send, clock_timestamp(), false,
                 decode(split_part(ledger.question_about, ' ', 2), 'hex'), 'none'
             );
-            UPDATE row_records SET lacks_earlier_files = true WHERE id = ledger.id AND is_yes;
+            UPDATE ledgers SET lacks_earlier_files = true WHERE id = ledger.id AND is_yes;
         ELSIF of_question = 'purged' AND is_yes THEN
             -- The partner has the old rows. An empty skip moves the watermark of the new scope past the purged ones.
             INSERT INTO row_batches (
-                record_id, kind, decided_by, reason, send, built_at, is_open, scope_digest, covers_until
+                ledger_id, kind, decided_by, reason, send, built_at, is_open, scope_digest, covers_until
             )
             SELECT ledger.id, 'skip', person, why, ledger.send, clock_timestamp(), false,
                    decode(ledger.question_about, 'hex'),
                    greatest(max(watermark(ledger.id, scope_digest)), ledger.purged_until)
             FROM (
-                SELECT DISTINCT scope_digest FROM row_batches WHERE record_id = ledger.id AND covers_until IS NOT NULL
+                SELECT DISTINCT scope_digest FROM row_batches WHERE ledger_id = ledger.id AND covers_until IS NOT NULL
             ) AS earlier;
         ELSIF of_question = 'purged' THEN
             -- The partner lacks the old rows, so the new scope may read from the beginning.
-            UPDATE row_records
+            UPDATE ledgers
             SET scopes_past_purge = scopes_past_purge || decode(question_about, 'hex')
             WHERE id = ledger.id;
         ELSIF is_yes AND ledger_to_resume(ledger) IS NULL THEN
             -- Only the address or type has changed, so the ledger stays in use and adopts it.
-            UPDATE row_records
+            UPDATE ledgers
             SET receiver = active_receiver(destination),
                 sources = CASE of_question WHEN 'other_source' THEN sources || question_about ELSE sources END,
                 key_type = CASE of_question WHEN 'other_key_type' THEN question_about ELSE key_type END
@@ -323,7 +323,7 @@ BEGIN
             PERFORM start_new_ledger(ledger, of_question);
         END IF;
     END LOOP;
-    UPDATE row_records
+    UPDATE ledgers
     SET last_answer = is_yes, confirmed_at = coalesce(confirmed_at, clock_timestamp()),
         question = nullif(question, 'first_file')
     WHERE destination_id = destination;
@@ -346,7 +346,7 @@ GRANT EXECUTE ON FUNCTION answer_ledger_question TO waybill_api;
 CREATE FUNCTION last_ledger_decision(destination uuid) RETURNS boolean
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT bool_or(last_answer)
-    FROM row_records
+    FROM ledgers
     WHERE destination_id = destination AND retired_at IS NULL AND why_rows_wait(destination) IS NULL
 $$;
 COMMENT ON FUNCTION last_ledger_decision IS
@@ -379,7 +379,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     END || jsonb_build_object(
         'wait', why_ledger_waits(ledger), 'query', query, 'was_used_before', ledger_to_resume(ledger) IS NOT NULL
     )
-    FROM row_records AS ledger
+    FROM ledgers AS ledger
     WHERE destination_id = destination
       AND retired_at IS NULL
       AND why_ledger_waits(ledger) = why_rows_wait(destination)
@@ -398,7 +398,7 @@ CREATE FUNCTION ledgers_with_same_question(destination uuid)
 RETURNS TABLE (other uuid, ledger integer, question text, about text)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
     SELECT theirs.destination_id, theirs.id, ours.question, ours.question_about
-    FROM row_records AS ours, row_records AS theirs
+    FROM ledgers AS ours, ledgers AS theirs
     WHERE ours.destination_id = destination
       AND ours.retired_at IS NULL
       AND theirs.retired_at IS NULL
@@ -411,7 +411,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
       AND (
           SELECT count(DISTINCT query_digest) = 1 AND count(*) = 2
           FROM destination_versions
-          WHERE destination_id IN (ours.destination_id, theirs.destination_id) AND in_force_since IS NOT NULL
+          WHERE destination_id IN (ours.destination_id, theirs.destination_id) AND active_since IS NOT NULL
       )
       AND former_ledger(ours, ours.question_about) IS NULL
       AND former_ledger(theirs, ours.question_about) IS NULL
@@ -429,11 +429,11 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
       AND coalesce(why_rows_wait(theirs.destination_id) = ours.question, true)
       -- One answer applies to all ledgers of the other destination, so it must have no question that this one lacks.
       AND NOT EXISTS (
-          SELECT FROM row_records AS asking
+          SELECT FROM ledgers AS asking
           WHERE destination_id = theirs.destination_id
             AND question IS NOT NULL
             AND NOT EXISTS (
-                SELECT FROM row_records AS alike
+                SELECT FROM ledgers AS alike
                 WHERE alike.destination_id = ours.destination_id
                   AND (alike.query, alike.question, alike.question_about)
                       = (asking.query, asking.question, asking.question_about)
@@ -447,7 +447,7 @@ GRANT EXECUTE ON FUNCTION ledgers_with_same_question TO waybill_api;
 
 CREATE FUNCTION share_ledger_question(destination uuid, with_other uuid) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
-    UPDATE row_records SET question = same.question, question_about = about
+    UPDATE ledgers SET question = same.question, question_about = about
     FROM ledgers_with_same_question(destination) AS same
     WHERE id = ledger AND destination_id = with_other
 $$;

@@ -58,7 +58,7 @@ BEGIN
                END AS refused_positions
         FROM rows_in_file_of(this_job) AS one
         JOIN row_batches AS batch ON batch.id = one.batch_id
-        JOIN row_records AS ledger ON ledger.id = batch.record_id
+        JOIN ledgers AS ledger ON ledger.id = batch.ledger_id
     LOOP
         SELECT array_agg(key), array_agg(position), array_agg(coalesce(part_id, 0)), array_agg(coalesce(number, -1)),
                array_agg(is_disputed), array_agg(is_current), array_agg(released_by IS NOT NULL)

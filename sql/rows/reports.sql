@@ -1,7 +1,7 @@
 -- Read-only reports on owed rows and on the amounts in files. Everybody who may read can see counts and sums. The
 -- values of row keys are only for those who may see content. Parameters named `keys` are digests of row keys.
 --
--- To the reasons in `row_debts.why`, reports add `missing` (no longer in the query) and `on_its_way` (in a later file).
+-- To the reasons in `owed_rows.why`, reports add `missing` (no longer in the query) and `on_its_way` (in a later file).
 --
 -- A job's delivery is found by main_delivery_key, which is its delivery key or, for a member of a set, that of the set.
 
@@ -27,12 +27,12 @@ BEGIN
                  LATERAL (
                      SELECT * FROM withdrawn_rows WHERE upper(owed_by) > batch.id AND owed_by @> batch.id OFFSET 0
                  ) AS gone
-            WHERE batch.record_id = (SELECT record_id FROM row_batches WHERE id = gone.batch_id)
+            WHERE batch.ledger_id = (SELECT ledger_id FROM row_batches WHERE id = gone.batch_id)
         ),
         'has_counted', EXISTS (
             SELECT FROM unnest(batches) AS batch
-            JOIN row_records AS ledger ON ledger.id = batch.record_id
-            WHERE counts_debts AND rows_taken > 0 AND retired_at IS NULL
+            JOIN ledgers AS ledger ON ledger.id = batch.ledger_id
+            WHERE tracks_owed_rows AND rows_taken > 0 AND retired_at IS NULL
         ),
         'is_known', (SELECT coalesce(bool_or(built_at IS NOT NULL), false) FROM unnest(batches))
     ) || (
@@ -116,7 +116,7 @@ CREATE FUNCTION sums_of(of_jobs export_jobs[]) RETURNS TABLE (sums jsonb) LANGUA
                        WHEN NOT answers.accepts_the_rest THEN NULL
                        WHEN answers.refused_rows = 0 THEN 'accepted'
                        -- If the partner refuses a key that the file did not have, any row may be meant.
-                       WHEN NOT EXISTS (SELECT FROM refused_rows_in_ledger(file_job.id) WHERE record_id IS NULL)
+                       WHEN NOT EXISTS (SELECT FROM refused_rows_in_ledger(file_job.id) WHERE ledger_id IS NULL)
                            THEN 'accepted'
                    END AS unnamed
             -- The answers are clear if they do not both accept and refuse the whole file.
@@ -125,7 +125,7 @@ CREATE FUNCTION sums_of(of_jobs export_jobs[]) RETURNS TABLE (sums jsonb) LANGUA
         ) AS said
         CROSS JOIN rows_in_file_of(file_job) AS carried
         CROSS JOIN LATERAL (
-            SELECT id, built_at, rows_read, (SELECT query FROM row_records WHERE id = record_id)
+            SELECT id, built_at, rows_read, (SELECT query FROM ledgers WHERE id = ledger_id)
             FROM row_batches
             WHERE id = carried.batch_id
             OFFSET 0
@@ -241,14 +241,14 @@ CREATE FUNCTION owed_rows_at(destination uuid)
 RETURNS TABLE (query text, batch bigint, why text, words text[], cause text, key uuid)
 LANGUAGE sql STABLE AS $$
     SELECT ledger.query, owed.*
-    FROM public.row_records AS ledger,
+    FROM public.ledgers AS ledger,
          LATERAL (
              SELECT batch_id,
                     CASE
                         WHEN carried_by IN (
                             SELECT id
                             FROM public.row_batches AS one
-                            WHERE record_id = ledger.id AND is_open AND isempty(public.rows_to_owe_again(one))
+                            WHERE ledger_id = ledger.id AND is_open AND isempty(public.rows_to_owe_again(one))
                         ) THEN 'on_its_way'
                         WHEN is_missing THEN 'missing'
                         ELSE why
@@ -256,7 +256,7 @@ LANGUAGE sql STABLE AS $$
                     words, CASE why WHEN 'bad' THEN cause END, key
              FROM public.owed_rows_in(ledger.id)
              UNION ALL
-             -- The rows of files that did not arrive are owed even before the next build adds them to `row_debts`.
+             -- The rows of files that did not arrive are owed even before the next build adds them to `owed_rows`.
              SELECT one.id, 'due', NULL, NULL, owed_again.key
              FROM public.row_batches AS one, public.rows_to_owe_again(one) AS positions,
                   LATERAL (
@@ -265,13 +265,13 @@ LANGUAGE sql STABLE AS $$
                         AND batch_id = one.id
                         AND is_current
                         AND position <@ positions
-                        AND (SELECT true FROM public.row_debts WHERE key = entry.key) IS NULL
+                        AND (SELECT true FROM public.owed_rows WHERE key = entry.key) IS NULL
                         AND NOT (
                             (SELECT public.may_repeat_found_file(one)) AND public.is_held_by_found_file(entry.key, one)
                         )
                       OFFSET 0
                   ) AS owed_again
-             WHERE record_id = ledger.id AND (is_open OR held <> applied)
+             WHERE ledger_id = ledger.id AND (is_open OR held <> applied)
          ) AS owed
     WHERE destination_id = destination AND retired_at IS NULL
 $$;
@@ -346,11 +346,11 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         'refused', count_undecided_refusals(destination),
         'delivered_until', (
             SELECT coalesce(jsonb_object_agg(query, delivered_until(ledger.id, scope_digest)), '{}')
-            FROM row_records AS ledger,
+            FROM ledgers AS ledger,
                  LATERAL (
                      SELECT scope_digest
                      FROM row_batches
-                     WHERE record_id = ledger.id AND covers_until IS NOT NULL
+                     WHERE ledger_id = ledger.id AND covers_until IS NOT NULL
                      ORDER BY id DESC LIMIT 1
                  ) AS last
             WHERE destination_id = destination AND retired_at IS NULL
@@ -382,7 +382,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
     )
     FROM status_of_rows(keys)
     LEFT JOIN LATERAL (
-        SELECT why FROM row_debts WHERE key = keys[place] AND carried_by IS NULL LIMIT 1
+        SELECT why FROM owed_rows WHERE key = keys[place] AND carried_by IS NULL LIMIT 1
     ) AS owed_row ON true
 $$;
 COMMENT ON FUNCTION look_up_rows IS
@@ -397,17 +397,17 @@ BEGIN
     WITH keyed AS MATERIALIZED (
         SELECT id, rules, enabled
         FROM destinations
-        WHERE id IN (SELECT destination_id FROM row_records WHERE retired_at IS NULL AND send <> 'all')
+        WHERE id IN (SELECT destination_id FROM ledgers WHERE retired_at IS NULL AND send <> 'all')
     )
     SELECT DISTINCT 'rows_to_follow', keyed.id, query, NULL::text
     FROM keyed
-    JOIN row_records AS ledger ON destination_id = keyed.id AND retired_at IS NULL
+    JOIN ledgers AS ledger ON destination_id = keyed.id AND retired_at IS NULL
     -- Queued pieces are passed over only to save time.
-    JOIN row_batches AS batch ON record_id = ledger.id AND (has_debts OR is_open AND NOT is_queued_piece(job_id))
+    JOIN row_batches AS batch ON ledger_id = ledger.id AND (has_owed_rows OR is_open AND NOT is_queued_piece(job_id))
     WHERE enabled AND (SELECT true FROM rows_owed_by(batch) WHERE NOT needs_person AND NOT is_carried LIMIT 1)
     UNION ALL
     SELECT 'deletions_unsent', keyed.id, query, NULL
-    FROM keyed JOIN row_records ON destination_id = keyed.id AND retired_at IS NULL
+    FROM keyed JOIN ledgers ON destination_id = keyed.id AND retired_at IS NULL
     WHERE enabled AND send = 'changes'
     UNION ALL
     SELECT DISTINCT 'source_in_doubt', keyed.id, 'ledger',
@@ -419,7 +419,7 @@ BEGIN
            )
     FROM keyed
     JOIN row_balances AS last ON last.destination_id = keyed.id
-    JOIN row_records AS ledger ON ledger.destination_id = keyed.id AND retired_at IS NULL,
+    JOIN ledgers AS ledger ON ledger.destination_id = keyed.id AND retired_at IS NULL,
          jsonb_array_elements(nullif(last.figures, 'null')) AS balanced
     WHERE enabled
       AND query = split_part(balanced ->> 'subject', ', ', 1)
@@ -433,15 +433,15 @@ BEGIN
                query
            )
     FROM keyed
-    JOIN row_records AS ledger ON ledger.destination_id = keyed.id AND retired_at IS NULL
-    JOIN destination_versions AS active ON active.destination_id = keyed.id AND in_force_since IS NOT NULL
+    JOIN ledgers AS ledger ON ledger.destination_id = keyed.id AND retired_at IS NULL
+    JOIN destination_versions AS active ON active.destination_id = keyed.id AND active_since IS NOT NULL
     WHERE enabled AND unbalanced_query = active.query_digest
     UNION ALL
     SELECT DISTINCT 'several_finished_values', id, listed::text, NULL
     FROM destinations, jsonb_path_query(rules, '$.answers.**.finished_values') AS listed
     WHERE enabled
     UNION ALL
-    SELECT 'query_unchecked', id, 'next_file', fault
+    SELECT 'query_unchecked', id, 'next_file', error
     FROM query_errors()
     JOIN destinations ON id = destination_id
     WHERE enabled AND NOT is_certain
@@ -465,7 +465,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         SELECT one
         FROM unnest(keys) AS one
         WHERE (SELECT digest FROM row_entries WHERE key = one AND is_current) IS NULL
-          AND (SELECT true FROM row_debts WHERE key = one) IS NULL
+          AND (SELECT true FROM owed_rows WHERE key = one) IS NULL
           AND (SELECT true FROM withdrawn_rows WHERE key = one) IS NULL
     )
 $$;

@@ -85,7 +85,7 @@ BEGIN
     );
     PERFORM owe_again(batch, array_agg(key), array_agg(digest))
     FROM row_entries
-    WHERE batch.counts_debts
+    WHERE batch.tracks_owed_rows
       AND batch_id = batch.id
       AND position >> 14 = chunk
       AND position <@ (stale_part - batch.held)
@@ -114,15 +114,15 @@ BEGIN
               AND position <@ (stale_part - batch.held)
             RETURNING *
         )
-        INSERT INTO row_debts (key, batch_id, owed_by, why, seen_by, amount, currency)
+        INSERT INTO owed_rows (key, batch_id, owed_by, why, seen_by, amount, currency)
         SELECT DISTINCT ON (key) key, batch.id, '{}', 'due', batch.id, amount, currency
         FROM gone
-        WHERE (SELECT true FROM row_debts WHERE key = gone.key)
+        WHERE (SELECT true FROM owed_rows WHERE key = gone.key)
         ON CONFLICT (key) DO UPDATE
         SET amount = excluded.amount, currency = excluded.currency;
     END IF;
     PERFORM choose_current_entries(keys);
-    PERFORM link_owed_rows(batch.record_id, keys);
+    PERFORM link_owed_rows(batch.ledger_id, keys);
     UPDATE row_batches SET applied = (applied - stale_part) + (held * stale_part) WHERE id = batch.id;
 END $$;
 COMMENT ON FUNCTION apply_row_batch IS
@@ -140,7 +140,7 @@ BEGIN
         batch_status.is_open := true;
     END IF;
     -- If the batch does not track owed rows, only an earlier watermark makes the query find its undelivered rows again.
-    IF NOT batch.counts_debts AND batch.rows_taken > 0
+    IF NOT batch.tracks_owed_rows AND batch.rows_taken > 0
        AND NOT isempty((batch.held - batch_status.held) * read_positions)
     THEN
         PERFORM rewind_watermark(batch);
@@ -163,7 +163,7 @@ COMMENT ON FUNCTION review_row_batch IS
 
 CREATE FUNCTION reopen_rows(tenant uuid, destination uuid, of_key text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    PERFORM FROM row_records WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE destination_id = destination ORDER BY id FOR NO KEY UPDATE;
     IF FOUND THEN
         -- The argument false (may_owe_again) keeps the batch open, so that none of its rows becomes owed again yet.
         PERFORM review_row_batch(batch_id, false)
@@ -182,7 +182,7 @@ DECLARE
     handled bigint := 0;
     removed bigint;
 BEGIN
-    FOR batch IN SELECT * FROM row_batches WHERE record_id = of_ledger AND held <> applied LOOP
+    FOR batch IN SELECT * FROM row_batches WHERE ledger_id = of_ledger AND held <> applied LOOP
         PERFORM apply_row_batch(batch);
         -- One call can handle many small batches. The overhead of each batch is about the cost of 64 rows.
         handled := handled + batch.rows_taken + 64;
@@ -190,15 +190,15 @@ BEGIN
     END LOOP;
     IF handled > 0 THEN
         RETURN true;
-    ELSIF NOT EXISTS (SELECT FROM row_batches WHERE record_id = of_ledger AND has_debts) THEN
+    ELSIF NOT EXISTS (SELECT FROM row_batches WHERE ledger_id = of_ledger AND has_owed_rows) THEN
         RETURN false;
     END IF;
     -- Delete the owed rows that a later file has delivered. `payer` is the id of that file's batch, to which
     -- `carried_by` points. The limits in this function keep each call, and so the lock on the ledger, short.
     FOR delivered IN SELECT * FROM batches_delivering_owed_rows(of_ledger) LOOP
-        DELETE FROM row_debts
+        DELETE FROM owed_rows
         WHERE ctid = ANY (ARRAY(
-            SELECT ctid FROM row_debts WHERE carried_by = delivered.payer AND position <@ delivered.arrived LIMIT 65536
+            SELECT ctid FROM owed_rows WHERE carried_by = delivered.payer AND position <@ delivered.arrived LIMIT 65536
         ));
         GET DIAGNOSTICS removed = ROW_COUNT;
         handled := handled + removed;
@@ -207,13 +207,13 @@ BEGIN
     IF handled > 0 THEN
         RETURN true;
     END IF;
-    -- A batch keeps `has_debts` while it has rows that its builder dropped, because those still need attention.
+    -- A batch keeps `has_owed_rows` while it has rows that its builder dropped, because those still need attention.
     UPDATE row_batches AS origin
-    SET has_debts = false
-    WHERE record_id = of_ledger
-      AND has_debts
+    SET has_owed_rows = false
+    WHERE ledger_id = of_ledger
+      AND has_owed_rows
       AND rows_dropped = 0
-      AND (SELECT true FROM row_debts WHERE batch_id = origin.id LIMIT 1) IS NULL;
+      AND (SELECT true FROM owed_rows WHERE batch_id = origin.id LIMIT 1) IS NULL;
     PERFORM report_stuck_owed_rows(of_ledger);
     RETURN false;
 END $$;

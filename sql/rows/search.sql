@@ -7,12 +7,12 @@ DECLARE
 BEGIN
     -- `searchable_since` is rewritten only if the set of columns has changed, so that most calls do not lock the
     -- ledger.
-    UPDATE row_records
+    UPDATE ledgers
     SET searchable_since = (
         SELECT jsonb_object_agg(name, coalesce(searchable_since -> name, to_jsonb(this_batch.began_at)))
         FROM unnest(columns) AS name
     )
-    WHERE id = this_batch.record_id AND (searchable_since ?& columns AND searchable_since - columns = '{}') IS NOT TRUE;
+    WHERE id = this_batch.ledger_id AND (searchable_since ?& columns AND searchable_since - columns = '{}') IS NOT TRUE;
     -- A build and a balance may insert the same terms concurrently. Both insert in sorted order, so they cannot
     -- deadlock.
     INSERT INTO row_search_terms (term, key)
@@ -41,7 +41,7 @@ BEGIN
     FROM (
         SELECT batch_id FROM entries_of_row(key_digest)
         UNION
-        SELECT batch_id FROM row_debts WHERE key = batches_with_row.key_digest
+        SELECT batch_id FROM owed_rows WHERE key = batches_with_row.key_digest
         UNION
         SELECT batch_id FROM withdrawn_rows WHERE key = key_digest
     ) AS found, LATERAL (SELECT * FROM row_batches WHERE id = found.batch_id OFFSET 0) AS batch;

@@ -12,16 +12,16 @@ DECLARE
     marked_rows integer;
     holder_positions int4multirange[];
 BEGIN
-    PERFORM FROM row_records WHERE id = of_ledger FOR NO KEY UPDATE;
-    INSERT INTO row_batches (record_id, kind, decided_by, reason, send, built_at, is_open, counts_debts)
+    PERFORM FROM ledgers WHERE id = of_ledger FOR NO KEY UPDATE;
+    INSERT INTO row_batches (ledger_id, kind, decided_by, reason, send, built_at, is_open, tracks_owed_rows)
     SELECT id, 'release', person, why, send, clock_timestamp(), false, true
-    FROM row_records
+    FROM ledgers
     WHERE id = of_ledger
     RETURNING id
     INTO decision_batch;
     -- A row that has arrived may still be listed as owed from before. Remove that, because the row is owed anew from
     -- this decision. `payer` is the batch that has delivered the row.
-    DELETE FROM row_debts AS owed_row USING batches_delivering_owed_rows(of_ledger)
+    DELETE FROM owed_rows AS owed_row USING batches_delivering_owed_rows(of_ledger)
     WHERE key = ANY (keys) AND carried_by + 0 = payer AND owed_row.position <@ arrived;
     DELETE FROM changed_rows WHERE key = ANY (keys);
     PERFORM audit_sending_of_owed_rows(of_ledger, keys, person, why) WHERE NOT installation_in_recovery_mode();
@@ -77,7 +77,7 @@ BEGIN
     UPDATE row_batches SET was_passed = true WHERE id = ANY (holders);
     -- A running build may already have filtered these rows out as sent. Advancing `seen_by` keeps it from marking them
     -- as missing from the query when it ends.
-    UPDATE row_debts SET seen_by = decision_batch, carried_by = NULL, position = NULL WHERE key = ANY (keys);
+    UPDATE owed_rows SET seen_by = decision_batch, carried_by = NULL, position = NULL WHERE key = ANY (keys);
     UPDATE row_batches SET rows_taken = marked_rows WHERE id = decision_batch;
     RETURN marked_rows;
 END $$;
@@ -99,7 +99,7 @@ BEGIN
     -- These locks keep builds from taking a row, and answers from changing its result, between selecting the rows and
     -- marking them. The advisory lock is the one under which a job's answers are summed up (sql/answers/verdicts.sql).
     -- The seed 71 only sets it apart from other locks on the same id.
-    PERFORM FROM row_records WHERE destination_id = job.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE destination_id = job.destination_id ORDER BY id FOR NO KEY UPDATE;
     PERFORM pg_advisory_xact_lock(hashtextextended(of_job::text, 71));
     SELECT * INTO answer_summary FROM job_answers WHERE job_id = job.id;
     SELECT count(*) FILTER (WHERE is_current AND NOT is_disputed), count(*) FILTER (WHERE NOT is_current),
@@ -112,7 +112,7 @@ BEGIN
         WHEN answer_with_differences(job.id) IS NOT NULL THEN 'ReadDifferently'
         WHEN answer_summary.result = 'refused' THEN 'WhollyRefused'
         WHEN answer_summary.is_disputed THEN 'Disputed'
-        WHEN EXISTS (SELECT FROM refused_rows_in_ledger(job.id) WHERE NOT filters_sent_rows(record_id)) THEN 'SendsAll'
+        WHEN EXISTS (SELECT FROM refused_rows_in_ledger(job.id) WHERE NOT filters_sent_rows(ledger_id)) THEN 'SendsAll'
         WHEN released = 0 THEN 'NothingToRelease'
         WHEN job.status <> 'Completed' THEN 'NotCompleted'
         WHEN label_doubt IS NOT NULL THEN label_doubt
@@ -123,12 +123,12 @@ BEGIN
     IF outcome <> 'Released' THEN
         released := 0;
     ELSIF person IS NOT NULL THEN
-        PERFORM mark_rows_to_send_again(record_id, keys, person, why)
+        PERFORM mark_rows_to_send_again(ledger_id, keys, person, why)
         FROM (
-            SELECT record_id, array_agg(row_digest) AS keys
+            SELECT ledger_id, array_agg(row_digest) AS keys
             FROM refused_rows_in_ledger(job.id)
             WHERE is_current AND NOT is_disputed AND (selected IS NULL OR row_digest IN (SELECT unnest(selected)))
-            GROUP BY record_id
+            GROUP BY ledger_id
         ) AS one;
     END IF;
 END $$;
@@ -232,7 +232,7 @@ BEGIN
     UPDATE row_batches SET revived_at = clock_timestamp()
     WHERE id = ANY (ARRAY(SELECT batch_id FROM rows_in_file_of(job)));
     PERFORM choose_current_entries(restored);
-    PERFORM link_owed_rows(batch.record_id, restored)
+    PERFORM link_owed_rows(batch.ledger_id, restored)
     FROM rows_in_file_of(job)
     JOIN row_batches AS batch ON batch.id = batch_id;
     RETURN have_moved_on;
@@ -246,11 +246,11 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     this_job export_jobs := (SELECT one FROM export_jobs AS one WHERE id = of_job);
 BEGIN
-    PERFORM FROM row_records WHERE destination_id = this_job.destination_id ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE destination_id = this_job.destination_id ORDER BY id FOR NO KEY UPDATE;
     RETURN (
-        SELECT coalesce(sum(mark_rows_to_send_again(record_id, keys, person, why)), 0)
+        SELECT coalesce(sum(mark_rows_to_send_again(ledger_id, keys, person, why)), 0)
         FROM (
-            SELECT (SELECT record_id FROM row_batches WHERE id = batch_id), array_agg(key) AS keys
+            SELECT (SELECT ledger_id FROM row_batches WHERE id = batch_id), array_agg(key) AS keys
             FROM (SELECT * FROM unconfirmed_entries(this_job) LIMIT 16384) AS entry
             GROUP BY batch_id
         ) AS chosen

@@ -6,8 +6,8 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, p
 BEGIN
     SELECT (
                SELECT ledger.query
-               FROM row_records AS ledger
-               WHERE id = (SELECT record_id FROM row_batches WHERE id = entry.batch_id)
+               FROM ledgers AS ledger
+               WHERE id = (SELECT ledger_id FROM row_batches WHERE id = entry.batch_id)
            ),
            sent.amount, sent.currency
     INTO query, amount, currency
@@ -38,12 +38,12 @@ BEGIN
             '[]'
         )
         FROM (
-            SELECT DISTINCT one.key, (SELECT query FROM row_records WHERE id = batch.record_id)
+            SELECT DISTINCT one.key, (SELECT query FROM ledgers WHERE id = batch.ledger_id)
             -- main_delivery_key is the job's delivery key or, for a member of a set, that of the set.
             FROM batches_of_delivery(this_job.tenant_id, main_delivery_key(this_job)) AS batch,
                  rows_owed_by(batch) AS one
             WHERE one.why = 'bad' AND one.needs_person
-        ) AS owed, LATERAL (SELECT words, cause FROM row_debts WHERE key = owed.key LIMIT 1) AS owed_row
+        ) AS owed, LATERAL (SELECT words, cause FROM owed_rows WHERE key = owed.key LIMIT 1) AS owed_row
     );
 END $$;
 COMMENT ON FUNCTION invalid_rows_of IS
@@ -54,7 +54,7 @@ CREATE FUNCTION describe_row(key_digest uuid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off AS $$
 BEGIN
     RETURN jsonb_build_object(
-        'record', (SELECT record_id FROM batches_with_row(key_digest) LIMIT 1),
+        'ledger', (SELECT ledger_id FROM batches_with_row(key_digest) LIMIT 1),
         'is_withdrawn', (SELECT true FROM withdrawn_rows WHERE key = key_digest) IS NOT NULL,
         'owed', (
             SELECT jsonb_build_object(
@@ -63,7 +63,7 @@ BEGIN
                 'job', job_id,
                 'found_at', began_at
             )
-            FROM row_debts AS owed_row,
+            FROM owed_rows AS owed_row,
                  LATERAL (SELECT * FROM row_batches WHERE id = owed_row.batch_id OFFSET 0) AS origin
             WHERE key = key_digest AND carried_by IS NULL
         ),

@@ -17,7 +17,7 @@ BEGIN
         SELECT entry.*
         FROM refused_rows_in_ledger(of_job) AS refused,
              LATERAL (SELECT * FROM row_entries WHERE key = row_digest AND is_current LIMIT 1) AS entry
-        WHERE refused.is_current AND NOT is_disputed AND filters_sent_rows(record_id);
+        WHERE refused.is_current AND NOT is_disputed AND filters_sent_rows(ledger_id);
         RETURN;
     END IF;
     FOR carried IN
@@ -25,7 +25,7 @@ BEGIN
                one.positions - positions_accepted_elsewhere(this_job, batch, one.positions) AS positions
         FROM rows_in_file_of(this_job) AS one
         JOIN row_batches AS batch ON batch.id = one.batch_id
-        JOIN row_records AS ledger ON ledger.id = record_id
+        JOIN ledgers AS ledger ON ledger.id = ledger_id
         WHERE ledger.retired_at IS NULL AND ledger.send <> 'all'
     LOOP
         RETURN QUERY
@@ -105,7 +105,7 @@ BEGIN
                  SELECT * FROM row_entries WHERE batch_id = carried.batch_id AND position <@ carried.positions OFFSET 0
              ) AS entry
         WHERE NOT is_current
-          AND filters_sent_rows((SELECT record_id FROM row_batches WHERE id = carried.batch_id))
+          AND filters_sent_rows((SELECT ledger_id FROM row_batches WHERE id = carried.batch_id))
           AND (released_by IS NOT NULL OR (batch_of_sent_row(key)).kind = 'skip')
     );
 END $$;
@@ -139,7 +139,7 @@ BEGIN
     -- These locks keep other people from sending a row again, and answers from changing its result, between selecting
     -- the rows and writing them off. The advisory lock is the one under which a job's answers are summed up
     -- (sql/answers/verdicts.sql). The seed 71 only sets it apart from other locks on the same id.
-    PERFORM FROM row_records
+    PERFORM FROM ledgers
     WHERE destination_id = (SELECT destination_id FROM export_jobs WHERE id = of_job)
     ORDER BY id FOR NO KEY UPDATE;
     PERFORM pg_advisory_xact_lock(hashtextextended(of_job::text, 71));
@@ -151,9 +151,9 @@ BEGIN
         GROUP BY batch_id
     LOOP
         INSERT INTO row_batches (
-            record_id, kind, decided_by, reason, send, built_at, is_open, rows_read, rows_taken, since, scope_digest
+            ledger_id, kind, decided_by, reason, send, built_at, is_open, rows_read, rows_taken, since, scope_digest
         )
-        SELECT record_id, 'skip', person, why, send, clock_timestamp(), false, refused.count, refused.count, since,
+        SELECT ledger_id, 'skip', person, why, send, clock_timestamp(), false, refused.count, refused.count, since,
                scope_digest
         FROM row_batches
         WHERE id = refused.batch_id
@@ -193,7 +193,7 @@ BEGIN
     -- The rows that the delivery owes, and those in its file that still waits. Surplus rows, which its build left for a
     -- later file, are not affected by a decision about this one.
     WITH unsent AS MATERIALIZED (
-        SELECT batch.record_id, one.*
+        SELECT batch.ledger_id, one.*
         FROM unnest(batches) AS batch,
              LATERAL (
                  SELECT key,
@@ -223,13 +223,13 @@ BEGIN
     found AS (
         -- This joins the rows with their amounts by grouping a union. An amount comes from the delivery's latest batch
         -- in each ledger, or else from the owed row.
-        SELECT counted.kind, record_id, key, coalesce(joined.amount, owed_row.amount) AS amount,
+        SELECT counted.kind, ledger_id, key, coalesce(joined.amount, owed_row.amount) AS amount,
                coalesce(joined.currency, owed_row.currency) AS currency
         FROM (
-            SELECT key, max(half.kind) AS kind, max(record_id) AS record_id, max(amount) AS amount,
+            SELECT key, max(half.kind) AS kind, max(ledger_id) AS ledger_id, max(amount) AS amount,
                    max(half.currency) AS currency, bool_or(is_marked) AS is_marked
             FROM (
-                SELECT key, unsent.kind, record_id, NULL AS amount, NULL AS currency, false AS is_marked
+                SELECT key, unsent.kind, ledger_id, NULL AS amount, NULL AS currency, false AS is_marked
                 FROM unsent
                 UNION ALL
                 SELECT key, NULL, NULL, NULL::numeric, NULL, true
@@ -241,7 +241,7 @@ BEGIN
                 SELECT key, NULL, NULL, amount, sent.currency, false
                 FROM row_amounts AS sent
                 WHERE batch_id = ANY (
-                    ARRAY(SELECT max(id) FROM unnest(batches) WHERE rows_taken > 0 GROUP BY record_id)
+                    ARRAY(SELECT max(id) FROM unnest(batches) WHERE rows_taken > 0 GROUP BY ledger_id)
                 )
                   AND EXISTS (TABLE unsent)
             ) AS half
@@ -249,7 +249,7 @@ BEGIN
         ) AS joined
         LEFT JOIN LATERAL (
             SELECT amount, one.currency
-            FROM row_debts AS one
+            FROM owed_rows AS one
             WHERE joined.amount IS NULL AND one.key = joined.key
             LIMIT 1
         ) AS owed_row ON true
@@ -258,7 +258,7 @@ BEGIN
         ) AS counted (kind)
         WHERE joined.kind IS NOT NULL AND counted.kind IS NOT NULL
         UNION ALL
-        SELECT 'unconfirmed', (SELECT record_id FROM row_batches WHERE id = entry.batch_id), entry.key, amount,
+        SELECT 'unconfirmed', (SELECT ledger_id FROM row_batches WHERE id = entry.batch_id), entry.key, amount,
                sent.currency
         FROM unconfirmed_entries(this_job) AS entry
         LEFT JOIN LATERAL (
@@ -266,7 +266,7 @@ BEGIN
         ) AS sent ON true
         WHERE with_unsent
         UNION ALL
-        SELECT 'refused', (SELECT record_id FROM row_batches WHERE id = entry.batch_id), entry.key, amount,
+        SELECT 'refused', (SELECT ledger_id FROM row_batches WHERE id = entry.batch_id), entry.key, amount,
                sent.currency
         FROM refused_entries(of_job, is_refused_whole) AS entry
         LEFT JOIN LATERAL (
@@ -288,11 +288,11 @@ BEGIN
             )
         )
     )
-    SELECT found.kind, (SELECT ledger.query FROM row_records AS ledger WHERE id = record_id), found.currency, count(*),
+    SELECT found.kind, (SELECT ledger.query FROM ledgers AS ledger WHERE id = ledger_id), found.currency, count(*),
            sum(amount)::text, bit_xor(uuid_hash_extended(key, 0)), array_agg(key) FILTER (WHERE selected IS NOT NULL)
     FROM found
     WHERE selected IS NULL OR key IN (SELECT unnest(selected))
-    GROUP BY found.kind, record_id, found.currency
+    GROUP BY found.kind, ledger_id, found.currency
     ORDER BY 1, 2, 3;
 END $$;
 COMMENT ON FUNCTION rows_at_stake IS
@@ -308,7 +308,7 @@ CREATE FUNCTION rows_in_ledgers(destination uuid)
 RETURNS TABLE (kind text, query text, currency text, count bigint, total text, digest bigint)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET jit = off AS $$
     SELECT one.kind, ledger.query, currency, sum(count)::bigint, sum(total)::text, 0::bigint
-    FROM row_records AS ledger,
+    FROM ledgers AS ledger,
          LATERAL (
              SELECT 'written_off' AS kind, NULL AS currency,
                     written_off_rows(ledger.id)
@@ -339,13 +339,13 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
                   ) AS counted
              -- Reading every row of a large ledger would take too long. The next branch counts those from their
              -- batches, without amounts.
-             WHERE record_id = ledger.id
+             WHERE ledger_id = ledger.id
                AND batch.kind = 'file'
-               AND (SELECT sum(rows_taken) FROM row_batches WHERE record_id = ledger.id) <= 2000000
+               AND (SELECT sum(rows_taken) FROM row_batches WHERE ledger_id = ledger.id) <= 2000000
              UNION ALL
              SELECT 'sent', NULL, sum(rows_taken) FILTER (WHERE kind = 'file'), NULL
              FROM row_batches
-             WHERE record_id = ledger.id
+             WHERE ledger_id = ledger.id
              HAVING sum(rows_taken) > 2000000
          ) AS one
     -- These are the ledgers that the open question is about. If it asks whether this destination replaces another
@@ -355,12 +355,12 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_te
         SELECT CASE
             WHEN question = 'takeover' THEN (
                 SELECT max(id)
-                FROM row_records
+                FROM ledgers
                 WHERE destination_id::text = asking.question_about AND query = asking.query AND retired_at IS NULL
             )
             ELSE id
         END
-        FROM row_records AS asking
+        FROM ledgers AS asking
         WHERE destination_id = destination
           AND retired_at IS NULL
           AND why_ledger_waits(asking) = nullif(why_rows_wait(destination), 'purged')

@@ -18,7 +18,7 @@ DECLARE
     this_job export_jobs := (
         SELECT one FROM export_jobs AS one WHERE id = of_job AND attempt_id = attempt AND status = 'Running'
     );
-    ledger row_records;
+    ledger ledgers;
     batch row_batches;
     earlier row_batches[];
     scope bytea;
@@ -26,7 +26,7 @@ DECLARE
 BEGIN
     -- The lock on a ledger's row serializes changes to its batches and entries. Locking in the order of ids prevents
     -- deadlocks.
-    PERFORM FROM row_records WHERE destination_id = destination AND retired_at IS NULL ORDER BY id FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE destination_id = destination AND retired_at IS NULL ORDER BY id FOR NO KEY UPDATE;
     IF caller_rules IS DISTINCT FROM (SELECT rules #> '{rows,queries}' FROM destinations WHERE id = destination) THEN
         RETURN '"OtherRules"';
     ELSIF of_job IS NOT NULL AND this_job.id IS NULL THEN
@@ -34,7 +34,7 @@ BEGIN
     ELSIF installation_in_recovery_mode() OR (of_job IS NOT NULL AND why_rows_wait(destination) IS NOT NULL) THEN
         RETURN '"Waits"';
     ELSIF EXISTS (
-        SELECT FROM export_jobs AS job, row_records AS active_ledger
+        SELECT FROM export_jobs AS job, ledgers AS active_ledger
         WHERE job.tenant_id = this_job.tenant_id
           AND job.delivery_key = this_job.delivery_key
           AND job.status = 'OutcomeUnknown'
@@ -44,20 +44,20 @@ BEGIN
           AND NOT EXISTS (
               SELECT FROM rows_in_file_of(job)
               JOIN row_batches AS one ON one.id = batch_id
-              WHERE record_id = active_ledger.id
+              WHERE ledger_id = active_ledger.id
           )
     ) THEN
         RETURN '"Unrepeatable"';
     END IF;
     FOR ledger IN
         SELECT *
-        FROM row_records
+        FROM ledgers
         WHERE destination_id = destination AND retired_at IS NULL AND query_runs ? query
         ORDER BY id
     LOOP
         -- Rows of earlier files that did not arrive become owed again first, so that this build can take them. The
         -- argument true (may_owe_again) allows that. update_owed_rows returns true if it has more steps to do.
-        PERFORM review_row_batch(id, true) FROM row_batches WHERE record_id = ledger.id AND is_open;
+        PERFORM review_row_batch(id, true) FROM row_batches WHERE ledger_id = ledger.id AND is_open;
         IF update_owed_rows(ledger.id) THEN
             RETURN '"Again"';
         END IF;
@@ -71,7 +71,7 @@ BEGIN
            AND query_runs #>> ARRAY[ledger.query, 'since'] IS NULL
            AND may_read_purged_rows(ledger, scope)
         THEN
-            UPDATE row_records SET question = 'purged', question_about = encode(scope, 'hex') WHERE id = ledger.id;
+            UPDATE ledgers SET question = 'purged', question_about = encode(scope, 'hex') WHERE id = ledger.id;
             RETURN '"Waits"';
         ELSIF of_job IS NOT NULL THEN
             IF stop_if_bound_is_lost(ledger, scope, query_runs -> ledger.query) THEN
@@ -82,11 +82,11 @@ BEGIN
         -- compare_with_earlier_files).
         UPDATE row_batches
         SET rows_seen = 0
-        WHERE record_id = ledger.id AND is_open AND rows_seen > 0 AND of_job IS NOT NULL;
+        WHERE ledger_id = ledger.id AND is_open AND rows_seen > 0 AND of_job IS NOT NULL;
     END LOOP;
     FOR ledger IN
         SELECT *
-        FROM row_records
+        FROM ledgers
         WHERE destination_id = destination AND retired_at IS NULL AND query_runs ? query
         ORDER BY id
     LOOP
@@ -98,13 +98,13 @@ BEGIN
             WHERE job.tenant_id = this_job.tenant_id
               AND job.delivery_key = this_job.delivery_key
               AND ledger.send <> 'all'
-              AND one.record_id = ledger.id
+              AND one.ledger_id = ledger.id
               AND NOT isempty(one.held)
         );
         scope := sha256(ledger.secret || convert_to(query_runs #>> ARRAY[ledger.query, 'scope'], 'UTF8'));
         INSERT INTO row_batches (
-            record_id, kind, job_id, attempt_id, decided_by, reason, send, repeats, expires_at, scope_digest, since,
-            covers_until, counts_debts, period_end, max_rows, reads_since, lower_bound, period
+            ledger_id, kind, job_id, attempt_id, decided_by, reason, send, repeats, expires_at, scope_digest, since,
+            covers_until, tracks_owed_rows, period_end, max_rows, reads_since, lower_bound, period
         )
         SELECT ledger.id, CASE WHEN of_job IS NULL THEN 'skip' ELSE 'file' END, of_job, attempt, person, why,
                ledger.send, array_agg(one.id), clock_timestamp() + time_limit, scope,
@@ -146,8 +146,7 @@ BEGIN
         RETURNING * INTO batch;
         begun := begun || jsonb_build_object(
             ledger.query, jsonb_build_object(
-                -- `record` is the ledger's id.
-                'record', ledger.id,
+                'ledger', ledger.id,
                 'batch', batch.id,
                 'secret', encode(ledger.secret, 'hex'),
                 'delivered_until', batch.since,
@@ -155,10 +154,10 @@ BEGIN
                 -- the watermark too, to tell which rows are beyond the usual lookback.
                 'watermark', (
                     SELECT watermark(ledger.id, scope)
-                    WHERE batch.counts_debts
+                    WHERE batch.tracks_owed_rows
                       AND batch.repeats IS NULL
                       AND (
-                          EXISTS (SELECT FROM row_batches WHERE record_id = ledger.id AND has_debts)
+                          EXISTS (SELECT FROM row_batches WHERE ledger_id = ledger.id AND has_owed_rows)
                           OR withdrawn_since(ledger.id, scope) IS NOT NULL
                       )
                 ),
@@ -194,18 +193,18 @@ GRANT EXECUTE ON FUNCTION begin_rows TO waybill_worker;
 CREATE FUNCTION classify_rows(of_ledger integer, keys uuid[], digests bigint[]) RETURNS text[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 DECLARE
-    send_rule text := (SELECT send FROM public.row_records WHERE id = of_ledger);
+    send_rule text := (SELECT send FROM public.ledgers WHERE id = of_ledger);
     -- The present `held` and `is_open` of each open batch, by its id. The stored columns may be out of date.
     unsettled jsonb := (
         SELECT jsonb_object_agg(id, to_jsonb(batch_status))
         FROM public.row_batches AS batch, public.status_of_batch(batch) AS batch_status
-        WHERE record_id = of_ledger AND batch.is_open
+        WHERE ledger_id = of_ledger AND batch.is_open
     );
 BEGIN
     RETURN ARRAY(
         SELECT CASE
             -- Here 'held' means blocked for any reason (see the header), and not only put on hold by a person.
-            WHEN (SELECT owed_row_is_blocked(owed_row, one.digest) FROM row_debts AS owed_row WHERE key = one.key)
+            WHEN (SELECT owed_row_is_blocked(owed_row, one.digest) FROM owed_rows AS owed_row WHERE key = one.key)
                 THEN 'held'
             WHEN latest.batch_id IS NULL THEN 'new'
             WHEN (unsettled #> ARRAY[latest.batch_id::text, 'is_open'])::boolean THEN 'open'
@@ -214,7 +213,7 @@ BEGIN
                 -- A payment that the bank has returned does not become due again merely because its values change.
                 AND NOT (
                     send_rule = 'changes'
-                    AND latest.batch_id IN (SELECT id FROM row_batches WHERE record_id = of_ledger AND has_returns)
+                    AND latest.batch_id IN (SELECT id FROM row_batches WHERE ledger_id = of_ledger AND has_returns)
                     AND was_returned(one.key, latest.batch_id)
                 ) THEN 'changed'
             ELSE 'sent'
@@ -259,13 +258,13 @@ LANGUAGE sql STABLE AS $$
                WHEN entry.batch_id IS NOT NULL AND (this_batch.send = 'once' OR entry.digest = one.digest) THEN NULL
                -- The row has changed, but is a payment that the bank has returned.
                WHEN entry.batch_id IN (
-                   SELECT id FROM public.row_batches WHERE record_id = this_batch.record_id AND has_returns
+                   SELECT id FROM public.row_batches WHERE ledger_id = this_batch.ledger_id AND has_returns
                )
                AND public.was_returned(one.key, entry.batch_id)
                THEN NULL
                WHEN (
                    SELECT public.owed_row_is_blocked(owed_row, one.digest)
-                   FROM public.row_debts AS owed_row
+                   FROM public.owed_rows AS owed_row
                    WHERE owed_row.key = one.key
                ) THEN 'hold'
                -- A new version of a row is sent only after the older one has arrived, and only if it comes from a
@@ -300,7 +299,7 @@ BEGIN
     RETURN ARRAY(
         SELECT id
         FROM row_batches AS other
-        WHERE record_id = this_batch.record_id
+        WHERE ledger_id = this_batch.ledger_id
           AND is_open
           AND kind = 'file'
           AND built_at < this_batch.began_at
@@ -316,7 +315,7 @@ CREATE FUNCTION compare_with_earlier_files(this_batch row_batches, keys uuid[]) 
 DECLARE
     unsettled bigint[] := unsettled_batches_covered_by(this_batch);
     last_before_restore bigint := (
-        SELECT restored_after FROM row_records WHERE id = this_batch.record_id AND send = 'changes'
+        SELECT restored_after FROM ledgers WHERE id = this_batch.ledger_id AND send = 'changes'
     );
 BEGIN
     IF unsettled <> '{}' THEN
@@ -338,7 +337,7 @@ BEGIN
     IF last_before_restore IS NOT NULL
        AND NOT EXISTS (
            SELECT FROM row_batches
-           WHERE record_id = this_batch.record_id
+           WHERE ledger_id = this_batch.ledger_id
              AND id > last_before_restore
              AND is_whole
              AND scope_digest = this_batch.scope_digest
@@ -369,37 +368,38 @@ DECLARE
     deferred integer := 0;
     taken integer[];
     owed_places integer[];
-    has_owed_rows boolean;
+    owes_rows boolean;
     takes_all_new boolean;
 BEGIN
     -- This commit need not wait for the disk. finish_rows commits durably, and notices from the number of rows read if
     -- a crash has lost one of these commits.
     PERFORM set_config('synchronous_commit', 'off', true);
-    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE id = (SELECT ledger_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
     SELECT * INTO this_batch
     FROM row_batches
     WHERE id = of_batch AND is_open AND built_at IS NULL AND rows_read = first_position;
     IF NOT FOUND THEN
         RETURN NULL;
     END IF;
-    has_owed_rows := EXISTS (SELECT FROM row_batches WHERE record_id = this_batch.record_id AND has_debts);
+    owes_rows := EXISTS (SELECT FROM row_batches WHERE ledger_id = this_batch.ledger_id AND has_owed_rows);
     -- The two fast paths below take every row that is not in the ledger, so they are valid only if no limit or decision
     -- could exclude such a row.
     takes_all_new := this_batch.repeats IS NULL
         AND this_batch.max_rows IS NULL
         AND beyond_lookback = '{}'
-        AND NOT (has_owed_rows AND EXISTS (
+        AND NOT (owes_rows AND EXISTS (
             SELECT FROM row_batches AS origin
-            WHERE record_id = this_batch.record_id
-              AND has_debts
+            WHERE ledger_id = this_batch.ledger_id
+              AND has_owed_rows
               AND (
                   SELECT true
-                  FROM row_debts
+                  FROM owed_rows
                   WHERE batch_id = origin.id AND needs_person AND why IN ('held', 'late', 'unsure')
                   LIMIT 1
               )
         ));
-    PERFORM compare_with_earlier_files(this_batch, keys) WHERE this_batch.counts_debts AND this_batch.repeats IS NULL;
+    PERFORM compare_with_earlier_files(this_batch, keys)
+    WHERE this_batch.tracks_owed_rows AND this_batch.repeats IS NULL;
     -- If a sample suggests that all rows of a large chunk are new, try a plain insert first. It takes a third less
     -- time. The sample has every 128th key, so 1,024 rows give it eight keys.
     IF takes_all_new AND cardinality(keys) >= 1024 AND NOT EXISTS (SELECT FROM sample_of_rows(keys)) THEN
@@ -466,8 +466,8 @@ BEGIN
         INTO taken
         FROM entry;
     END IF;
-    PERFORM mark_owed_rows_seen(this_batch, keys, digests) WHERE has_owed_rows;
-    PERFORM end_withdrawals(this_batch.record_id, keys) WHERE this_batch.repeats IS NULL;
+    PERFORM mark_owed_rows_seen(this_batch, keys, digests) WHERE owes_rows;
+    PERFORM end_withdrawals(this_batch.ledger_id, keys) WHERE this_batch.repeats IS NULL;
     UPDATE row_batches
     SET rows_read = rows_read + cardinality(keys), rows_taken = rows_taken + coalesce(cardinality(taken), 0),
         rows_deferred = rows_deferred + deferred,
@@ -488,7 +488,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp 
 DECLARE
     this_batch row_batches;
 BEGIN
-    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE id = (SELECT ledger_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
     -- The watermark must not move past rows that the batch has not read, or has deferred.
     UPDATE row_batches
     SET built_at = coalesce(built_at, clock_timestamp()),
@@ -505,15 +505,15 @@ BEGIN
         -- The batch has read its whole query, so an owed row that it was not offered is missing from the source. Late
         -- and unsure rows are exempt, because a build does not read that far back. The limit keeps this statement
         -- short, and the next build marks further rows.
-        UPDATE row_debts
+        UPDATE owed_rows
         SET is_missing = true
         WHERE ctid = ANY (ARRAY(
             SELECT ctid
-            FROM row_debts
+            FROM owed_rows
             WHERE batch_id = ANY (ARRAY(
                 SELECT id
                 FROM row_batches AS origin
-                WHERE record_id = this_batch.record_id AND has_debts AND finds_rows_of(this_batch, origin)
+                WHERE ledger_id = this_batch.ledger_id AND has_owed_rows AND finds_rows_of(this_batch, origin)
             ))
               AND seen_by < of_batch
               AND carried_by IS NULL
@@ -522,8 +522,8 @@ BEGIN
             LIMIT 250000
         ));
     END IF;
-    PERFORM report_stuck_owed_rows(this_batch.record_id);
-    PERFORM confirm_new_ledger(this_batch.record_id)
+    PERFORM report_stuck_owed_rows(this_batch.ledger_id);
+    PERFORM confirm_new_ledger(this_batch.ledger_id)
     WHERE this_batch.kind = 'skip' OR this_batch.is_whole OR this_batch.rows_taken > 0;
     -- A skip is a person's decision, so it goes into the audit log.
     PERFORM audit_row_decision(
@@ -540,7 +540,7 @@ GRANT EXECUTE ON FUNCTION finish_rows TO waybill_worker;
 CREATE FUNCTION abandon_skip(of_batch bigint) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$
 BEGIN
-    PERFORM FROM row_records WHERE id = (SELECT record_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
+    PERFORM FROM ledgers WHERE id = (SELECT ledger_id FROM row_batches WHERE id = of_batch) FOR NO KEY UPDATE;
     UPDATE row_batches SET expires_at = '-infinity' WHERE id = of_batch AND kind = 'skip' AND built_at IS NULL;
     -- The argument true (may_owe_again) lets the review close the batch.
     PERFORM review_row_batch(of_batch, true) WHERE FOUND;

@@ -26,7 +26,7 @@ BEGIN
         FROM public.calendar_waits AS wait
         JOIN public.destination_versions AS active
             ON active.destination_id = wait.destination_id AND active.digest = wait.destination_version
-        WHERE wait.job_id = job.id AND wait.job_version = job.version AND active.in_force_since IS NOT NULL
+        WHERE wait.job_id = job.id AND wait.job_version = job.version AND active.active_since IS NOT NULL
     );
 END $$;
 COMMENT ON FUNCTION awaited_calendar IS
@@ -46,5 +46,5 @@ END $$;
 COMMENT ON FUNCTION end_calendar_waits IS
     'Wakes the jobs that wait for a longer calendar when another version of their destination becomes active.';
 
-CREATE TRIGGER end_calendar_waits AFTER UPDATE OF in_force_since ON destination_versions FOR EACH ROW
-    WHEN (OLD.in_force_since IS NULL AND NEW.in_force_since IS NOT NULL) EXECUTE FUNCTION end_calendar_waits();
+CREATE TRIGGER end_calendar_waits AFTER UPDATE OF active_since ON destination_versions FOR EACH ROW
+    WHEN (OLD.active_since IS NULL AND NEW.active_since IS NOT NULL) EXECUTE FUNCTION end_calendar_waits();

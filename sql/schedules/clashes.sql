@@ -14,7 +14,7 @@ BEGIN
       AND last_occurrence IS NOT DISTINCT FROM previous
       AND EXISTS (
           SELECT FROM destination_versions
-          WHERE destination_id = schedules.destination_id AND in_force_since IS NOT NULL AND digest = host_version
+          WHERE destination_id = schedules.destination_id AND active_since IS NOT NULL AND digest = host_version
       );
     RETURN FOUND;
 END $$;
@@ -35,5 +35,5 @@ COMMENT ON FUNCTION clear_clashes IS
     'Clears the recorded clashes when another version of the destination becomes active. That version may name its '
     'files differently, so the runs that are still to come are checked again.';
 
-CREATE TRIGGER forget_clashes AFTER UPDATE OF in_force_since ON destination_versions FOR EACH ROW
-    WHEN (OLD.in_force_since IS NULL AND NEW.in_force_since IS NOT NULL) EXECUTE FUNCTION clear_clashes();
+CREATE TRIGGER forget_clashes AFTER UPDATE OF active_since ON destination_versions FOR EACH ROW
+    WHEN (OLD.active_since IS NULL AND NEW.active_since IS NOT NULL) EXECUTE FUNCTION clear_clashes();

@@ -10,7 +10,7 @@ RETURN EXISTS (
 AND EXISTS (
     SELECT FROM destination_versions
     WHERE destination_id = (binding).destination_id
-      AND in_force_since IS NOT NULL
+      AND active_since IS NOT NULL
       AND query_digest IS DISTINCT FROM (binding).query_digest
 )
 -- A job that sends a kept file runs no query.
@@ -26,7 +26,7 @@ RETURN (
     FROM schedules AS schedule
     JOIN destinations AS destination ON destination.id = schedule.destination_id
     JOIN destination_versions AS active
-        ON active.destination_id = destination.id AND active.in_force_since IS NOT NULL
+        ON active.destination_id = destination.id AND active.active_since IS NOT NULL
     WHERE schedule.chain = of_chain AND active.revision = destination.revision
 );
 COMMENT ON FUNCTION queries_for_earlier_period IS
@@ -44,7 +44,7 @@ BEGIN
         UPDATE scheduled_jobs AS binding SET query_digest = active.query_digest
         FROM destination_versions AS active
         WHERE binding.job_id = ANY (jobs) AND awaits_query_approval(binding)
-          AND active.destination_id = binding.destination_id AND active.in_force_since IS NOT NULL
+          AND active.destination_id = binding.destination_id AND active.active_since IS NOT NULL
         RETURNING binding.job_id
     LOOP
         PERFORM wake_job(job);

@@ -74,7 +74,7 @@ BEGIN
                    -- If the queries use periods, this schedule has waited for any that began before this time.
                    CASE WHEN known.overlap IS NULL AND EXISTS (
                        SELECT FROM destination_versions
-                       WHERE destination_id = destination AND in_force_since IS NOT NULL
+                       WHERE destination_id = destination AND active_since IS NOT NULL
                          AND parameters && '{period_start,period_end}'
                    ) THEN greatest(known.began_at, known.returned_at) END AS yields_before
             FROM jsonb_array_elements(definitions) AS one
@@ -132,7 +132,7 @@ BEGIN
                    (
                        SELECT query_digest
                        FROM destination_versions
-                       WHERE destination_id = destination AND in_force_since IS NOT NULL
+                       WHERE destination_id = destination AND active_since IS NOT NULL
                    ),
                    format(
                        'it lies between the periods of the schedule %s and those of a schedule that was joined with it',
@@ -249,7 +249,7 @@ BEGIN
       AND due <= clock_timestamp()
       AND EXISTS (
           SELECT FROM destination_versions
-          WHERE destination_id = destination AND in_force_since IS NOT NULL AND query_digest = host_queries
+          WHERE destination_id = destination AND active_since IS NOT NULL AND query_digest = host_queries
       )
       AND history_is_known(NULL, known_system, known_timeline, true)
     RETURNING * INTO schedule;
@@ -307,7 +307,7 @@ BEGIN
         RETURN 'Held';
     END IF;
     SELECT query_digest INTO queries FROM destination_versions
-    WHERE destination_id = schedule.destination_id AND in_force_since IS NOT NULL;
+    WHERE destination_id = schedule.destination_id AND active_since IS NOT NULL;
     IF NOT create_period_job(
         schedule.destination_id, of_chain, queries, period_end, person, job, key, parameters, NULL, NULL
     ) THEN

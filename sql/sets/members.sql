@@ -175,7 +175,7 @@ BEGIN
             WHERE one.tenant_id = set_job.tenant_id AND one.delivery_key = set_job.delivery_key
             UNION ALL
             -- Giving up a delivery closes its problem as 'dismissed'.
-            SELECT dismissed_by, closed_at
+            SELECT given_up_by, closed_at
             FROM problems
             WHERE tenant_id = set_job.tenant_id
               AND delivery_key = set_job.delivery_key

@@ -76,7 +76,7 @@ DECLARE
 BEGIN
     SELECT * INTO active
     FROM public.destination_versions
-    WHERE destination_id = destination AND in_force_since IS NOT NULL;
+    WHERE destination_id = destination AND active_since IS NOT NULL;
     IF NOT FOUND OR active.digest = host_digest THEN
         RETURN true;
     END IF;
@@ -217,7 +217,7 @@ DECLARE
     is_edit boolean := occasion = 'edit'
         OR EXISTS (
             SELECT FROM destination_versions
-            WHERE destination_id = stored.destination_id AND in_force_since IS NOT NULL
+            WHERE destination_id = stored.destination_id AND active_since IS NOT NULL
               AND signed_at < presented.signed_at
         )
         OR (
@@ -233,8 +233,8 @@ BEGIN
     removed := '{}';
     UPDATE destination_versions SET signed_by = presented.signed_by, signed_at = presented.signed_at
     WHERE destination_id = stored.destination_id AND digest = stored.digest AND signers IS NOT NULL
-      AND (presented.signed_at >= coalesce(signed_at, '-infinity') OR in_force_since IS NULL);
-    IF stored.in_force_since IS NOT NULL THEN
+      AND (presented.signed_at >= coalesce(signed_at, '-infinity') OR active_since IS NULL);
+    IF stored.active_since IS NOT NULL THEN
         -- The version is already active, so only its receiver and signers can be new.
         PERFORM sync_receiver(stored, stored);
         IF presented.signed_by <> coalesce(stored.signed_by, '{}') THEN
@@ -244,8 +244,8 @@ BEGIN
         END IF;
         RETURN;
     END IF;
-    UPDATE destination_versions SET in_force_since = NULL
-    WHERE destination_id = stored.destination_id AND in_force_since IS NOT NULL RETURNING * INTO former;
+    UPDATE destination_versions SET active_since = NULL
+    WHERE destination_id = stored.destination_id AND active_since IS NOT NULL RETURNING * INTO former;
     -- A bundle that is signed, or had no revision number for a while, may reuse an earlier number for different
     -- contents, so the stored details of the version are replaced.
     IF stored.revision > 0 AND (
@@ -262,7 +262,7 @@ BEGIN
     -- An older version that is active only because other hosts are down keeps its `chosen_at`. It thus still counts as
     -- older, and their version becomes active again when they come back.
     UPDATE destination_versions
-    SET in_force_since = clock_timestamp(), was_edited = was_edited OR is_edit,
+    SET active_since = clock_timestamp(), was_edited = was_edited OR is_edit,
         chosen_at = CASE WHEN chosen_at IS NULL OR is_edit THEN clock_timestamp() ELSE chosen_at END
     WHERE destination_id = stored.destination_id AND digest = stored.digest;
     -- An unsigned copy of a version must not show the signers of an earlier, signed copy.
@@ -347,12 +347,12 @@ BEGIN
     WHERE served.digest <> excluded.digest;
     -- A worker delivers with its own version even if that is not the active one, so the difference goes into the audit
     -- log.
-    IF FOUND AND stored.in_force_since IS NULL AND session_user = 'waybill_worker' THEN
+    IF FOUND AND stored.active_since IS NULL AND session_user = 'waybill_worker' THEN
         PERFORM audit_version(
             this_host, stored.destination_id, 'destination.serve_other_version',
             concat_ws('; ', describe_changes(description, stored.description), describe_signers(version))
         )
-        FROM destination_versions WHERE destination_id = stored.destination_id AND in_force_since IS NOT NULL;
+        FROM destination_versions WHERE destination_id = stored.destination_id AND active_since IS NOT NULL;
     END IF;
     DELETE FROM served_versions
     WHERE (destination_id, host_id) IN (

@@ -1,7 +1,7 @@
 -- Opens a problem when an event shows that a delivery needs attention.
 --
 -- A delivery has at most one open row in `problems`. The members of a set share the problem of their set, whose key
--- `main_delivery_key` returns. sql/owed/ announces and closes problems.
+-- `main_delivery_key` returns. sql/attention/ announces and closes problems.
 
 CREATE FUNCTION open_problem() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp AS $$

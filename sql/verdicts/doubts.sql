@@ -89,13 +89,13 @@ BEGIN
     -- Compare the setting `row_numbers`, which says how the file's rows are numbered, in two versions of the
     -- destination: the one with which the file was built, and the active one.
     SELECT (array_agg(setting ORDER BY chosen_at DESC) FILTER (WHERE chosen_at <= built))[1] AS of_file,
-           min(setting) FILTER (WHERE in_force_since IS NOT NULL) AS in_force
+           min(setting) FILTER (WHERE active_since IS NOT NULL) AS active
     INTO numbering
     FROM destination_versions,
          coalesce(description ->> 'settings.row_numbers', description ->> 'partner.toml.options.row_numbers') AS setting
     WHERE destination_id = job.destination_id;
     RETURN CASE
-        WHEN numbering.of_file <> numbering.in_force THEN 'NumberedDifferently'
+        WHEN numbering.of_file <> numbering.active THEN 'NumberedDifferently'
         -- Missing labels are normal with `row_numbers`, where the numbering deliberately stops at a multiline value.
         WHEN numbering.of_file IS NULL AND has_unlabeled_rows(job) THEN 'PartlyLabeled'
     END;

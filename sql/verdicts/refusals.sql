@@ -151,13 +151,13 @@ COMMENT ON FUNCTION is_in_earlier_file IS
     'mean that the partner lacks the row. With is_accepted, the partner must have accepted the row there.';
 
 CREATE FUNCTION refused_rows_in_ledger(of_job uuid)
-RETURNS TABLE (row_digest uuid, record_id integer, is_disputed boolean, is_current boolean)
+RETURNS TABLE (row_digest uuid, ledger_id integer, is_disputed boolean, is_current boolean)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, public, pg_temp SET enable_seqscan = off
 SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
     RETURN QUERY
     WITH in_file AS MATERIALIZED (
-        SELECT batch.id, batch.record_id, one.positions, may_repeat_found_file(batch) AS may_repeat,
+        SELECT batch.id, batch.ledger_id, one.positions, may_repeat_found_file(batch) AS may_repeat,
                ARRAY(
                    SELECT (other.job).id
                    FROM jobs_with_batch(batch) AS other
@@ -166,7 +166,7 @@ BEGIN
         FROM export_jobs AS job, rows_in_file_of(job) AS one, row_batches AS batch
         WHERE job.id = of_job AND batch.id = one.batch_id
     )
-    SELECT verdict.row_digest, entry.record_id,
+    SELECT verdict.row_digest, entry.ledger_id,
            -- A row is also disputed if the partner accepted it in another file with the same rows. A partner may refuse
            -- the rows of a resend only because it already has them.
            verdict.is_disputed
@@ -179,7 +179,7 @@ BEGIN
            entry.is_current
     FROM row_verdicts(of_job) AS verdict
     LEFT JOIN LATERAL (
-        SELECT in_file.record_id, in_file.others, in_file.may_repeat, one.batch_id, one.is_current, one.released_by
+        SELECT in_file.ledger_id, in_file.others, in_file.may_repeat, one.batch_id, one.is_current, one.released_by
         FROM entries_of_row(verdict.row_digest) AS one
         JOIN in_file ON in_file.id = one.batch_id AND one.position <@ in_file.positions
         LIMIT 1
@@ -197,7 +197,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION refused_rows_in_ledger IS
     'Returns the refused rows of a job with their status in the ledger. It leaves out rows that were written off '
-    'singly or in written_off_parts. `record_id` is null if the job''s file had no such key. `is_current` is false '
+    'singly or in written_off_parts. `ledger_id` is null if the job''s file had no such key. `is_current` is false '
     'once the row was marked to be sent again, or was sent again.';
 GRANT EXECUTE ON FUNCTION refused_rows_in_ledger TO waybill_api;
 
@@ -219,7 +219,7 @@ BEGIN
               OR (
                   (verdict.refused_groups > 0 OR verdict.refused_rows = 0 OR verdict.counts_disagree)
                   AND (
-                      SELECT bool_or(is_current OR NOT filters_sent_rows(batch.record_id))
+                      SELECT bool_or(is_current OR NOT filters_sent_rows(batch.ledger_id))
                       FROM rows_in_file_of(job) AS one
                       JOIN row_batches AS batch ON batch.id = one.batch_id
                       JOIN row_entries AS entry ON entry.batch_id = one.batch_id AND entry.position <@ one.positions
@@ -243,15 +243,15 @@ DECLARE
     );
 BEGIN
     -- No row may still count as sent by this file, unless it is written off. If a person marked rows to be sent again,
-    -- that must have happened after the last contradiction, in a batch that tracks owed rows (`counts_debts`). An entry
-    -- that is neither current nor marked is superseded by a newer version of its row.
+    -- that must have happened after the last contradiction, in a batch that tracks owed rows (`tracks_owed_rows`). An
+    -- entry that is neither current nor marked is superseded by a newer version of its row.
     RETURN (
         SELECT coalesce(
             NOT bool_or(is_current AND is_refused_in((SELECT written_off_parts(of_job)), entry.key) IS NOT TRUE)
                 AND coalesce(
                     bool_and(
                         (
-                            SELECT counts_debts AND built_at > contradicted_at
+                            SELECT tracks_owed_rows AND built_at > contradicted_at
                             FROM row_batches
                             WHERE id = entry.released_by
                         )

@@ -27,7 +27,7 @@ MARK = "a step of the check of plans ends"
 NEXT_MESSAGE = re.compile(r"\n(?!\t)")
 # The tables that have a line for each row of a file or an answer.
 LARGE_TABLE = re.compile(
-    r"(?:row_entries|row_debts|row_amounts|row_labels|row_search_terms|answer_rows|answer_notices"
+    r"(?:row_entries|owed_rows|row_amounts|row_labels|row_search_terms|answer_rows|answer_notices"
     r"|(?<=[ .])(?:withdrawn|changed|reread)_rows)"
 )
 SOURCES = (

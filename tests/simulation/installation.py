@@ -35,7 +35,7 @@ retention = { history = "7 days", events = "7 days", idempotency_keys = "7 days"
 PROGRESS = """
 SELECT concat_ws(' ', (SELECT count(*) FROM export_jobs), (SELECT count(*) FROM export_attempt_events),
                  (SELECT max(read_at) FROM answers), (SELECT max(tried_at) FROM answer_folders),
-                 (SELECT max(ended_at) FROM row_balances), (SELECT max(in_force_since) FROM destination_versions))
+                 (SELECT max(ended_at) FROM row_balances), (SELECT max(active_since) FROM destination_versions))
 WHERE NOT EXISTS (SELECT FROM export_jobs WHERE status IN ('Running', 'Delivering'))
   AND NOT EXISTS (SELECT FROM answer_folders WHERE expires_at > now())
 """

@@ -16,7 +16,7 @@ use waybill_source::RowSecret;
 use waybill_spool::SpoolFile;
 use waybill_store::answers::reading::{self, Reading, ReadingEnd, UnreadAnswer};
 use waybill_store::answers::{fetching, verdicts};
-use waybill_store::rows::records;
+use waybill_store::rows::ledgers;
 use waybill_uploads::UploadError;
 
 use crate::error::RoundError;
@@ -277,7 +277,7 @@ fn implied_finding(visit: &Visit<'_>) -> Finding {
 /// serves as the secret.
 async fn row_secret(visit: &Visit<'_>) -> Result<RowSecret, RoundError> {
     let destination = &visit.served.destination;
-    let all = records::of_tenant(visit.pool, TenantId(destination.tenant), Some(destination.id)).await?;
+    let all = ledgers::of_tenant(visit.pool, TenantId(destination.tenant), Some(destination.id)).await?;
     let ledger = all.iter().find(|ledger| !ledger.is_retired && Some(&ledger.query) == visit.rules.query.as_ref());
     let mut secret = [0; 32];
     secret.iter_mut().zip(destination.id.as_bytes()).for_each(|(byte, of_id)| *byte = *of_id);

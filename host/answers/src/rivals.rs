@@ -10,7 +10,7 @@ use waybill_store::Pool;
 use waybill_store::answers::downloads;
 use waybill_store::answers::fetching::Round;
 use waybill_store::answers::reading::{RecordIdentifiers, RecordedFinding, UnreadAnswer};
-use waybill_store::rows::records;
+use waybill_store::rows::ledgers;
 
 use crate::error::RoundError;
 
@@ -45,7 +45,7 @@ pub(crate) async fn absent(
     let mut rivals = Vec::new();
     for neighbor in downloads::neighbors(pool, round).await? {
         for (rules, _) in neighbor.readers_of(path).filter(|_| answer.was_added || !neighbor.is_served) {
-            let ledgers = records::of_tenant(pool, TenantId(neighbor.tenant), Some(neighbor.id)).await?;
+            let ledgers = ledgers::of_tenant(pool, TenantId(neighbor.tenant), Some(neighbor.id)).await?;
             let ledger =
                 ledgers.iter().find(|ledger| !ledger.is_retired && Some(&ledger.query) == rules.query.as_ref());
             rivals.push(AbsentRival {

@@ -8,8 +8,8 @@ use comfy_table::{CellAlignment, ColumnConstraint, ContentArrangement, LineStyle
 use serde::Serialize;
 use waybill_operations::Action;
 use waybill_operations::actions::command_line;
+use waybill_operations::attention::states::Badge;
 use waybill_operations::explain::{Line, Story};
-use waybill_operations::owed::states::Badge;
 
 use crate::checks::Findings;
 use crate::installation::Installation;

@@ -10,6 +10,7 @@
 
 pub mod actions;
 pub mod answers;
+pub mod attention;
 pub mod audit;
 pub mod bundles;
 pub mod destinations;
@@ -17,7 +18,6 @@ pub mod doctor;
 mod error;
 pub mod explain;
 pub mod jobs;
-pub mod owed;
 pub mod partners;
 pub mod plan;
 pub mod recover;

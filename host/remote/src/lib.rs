@@ -47,7 +47,7 @@ pub use account::access::{Access, RoleSource};
 pub use account::endpoint::{DirectoryEndpoint, Endpoint, ObjectsEndpoint, SecretRef, SftpEndpoint};
 pub use account::handle::Account;
 pub use account::store_address::StoreAddress;
-pub use account::written::{SettingFault, WrittenBucket, WrittenProxy, WrittenSecret};
+pub use account::written::{SettingError, WrittenBucket, WrittenProxy, WrittenSecret};
 pub use check::findings::{Finding, FindingInputs, FindingStatus, contradictions, contradicts_read_back, findings};
 pub use check::flush::check_flush;
 pub use check::folders::CheckFolders;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use toml::Spanned;
 use toml::de::DeTable;
 
-use crate::account::written::SettingFault;
+use crate::account::written::SettingError;
 use crate::transport::connector::Connector;
 use crate::transport::settings::{SettingsError, TransportKind};
 
@@ -38,24 +38,24 @@ pub(crate) fn read(keys: Spanned<DeTable<'_>>, bundle: &Path) -> Result<Arc<dyn 
     (kind.read)(keys, bundle)
 }
 
-fn choose(given: &[&str]) -> Result<&'static TransportKind, SettingFault> {
+fn choose(given: &[&str]) -> Result<&'static TransportKind, SettingError> {
     let mut chosen = TRANSPORTS.iter().filter(|kind| given.contains(&kind.chosen_by));
     let Some(kind) = chosen.next() else {
         let choices: Vec<_> =
             TRANSPORTS.iter().map(|one| format!("`{}` for {}", one.chosen_by, one.in_words)).collect();
-        return Err(SettingFault::new("", format!("`host` is missing: set {}", choices.join(", or "))));
+        return Err(SettingError::new("", format!("`host` is missing: set {}", choices.join(", or "))));
     };
     if let Some(second) = chosen.next() {
         let (first, second) = (kind.chosen_by, second.chosen_by);
         let what = format!("there are two places to deliver to: keep either `{first}` or `{second}`");
-        return Err(SettingFault::new(second, what));
+        return Err(SettingError::new(second, what));
     }
     // Ignoring a key of another transport would hide a mistake.
     for key in given.iter().filter(|key| !(kind.keys)().contains(key)) {
         if let Some(other) = TRANSPORTS.iter().find(|other| (other.keys)().contains(key)) {
             let (other, chosen_by, this) = (other.in_words, kind.chosen_by, kind.in_words);
             let what = format!("`{key}` is for {other}, but `{chosen_by}` makes this {this}; remove it");
-            return Err(SettingFault::new(key, what));
+            return Err(SettingError::new(key, what));
         }
     }
     Ok(kind)

@@ -27,7 +27,7 @@ use waybill_source::RowSecret;
 use waybill_spool::Spool;
 use waybill_store::rows::Opening;
 use waybill_store::rows::balance::{self, RowTally};
-use waybill_store::rows::records::Record;
+use waybill_store::rows::ledgers::Ledger;
 use waybill_store::{Pool, Timestamp};
 
 use crate::asked::asked;
@@ -103,10 +103,10 @@ pub struct Balance<'a> {
 
 impl Balance<'_> {
     /// Balances these ledgers of the destination.
-    pub async fn run(&self, records: &[Record]) -> Result<Vec<BalancedQuery>, SkipError> {
+    pub async fn run(&self, ledgers: &[Ledger]) -> Result<Vec<BalancedQuery>, SkipError> {
         let mut all = Vec::new();
-        for record in records {
-            all.extend(self.of_ledger(record).await?);
+        for ledger in ledgers {
+            all.extend(self.of_ledger(ledger).await?);
         }
         let come_back: Vec<_> = all.iter().flat_map(|one| &one.come_back).copied().collect();
         let first = all.iter().filter_map(|one| one.batch).min();
@@ -123,8 +123,8 @@ impl Balance<'_> {
     }
 
     /// Balances the query with each set of parameters with which it has lately been delivered.
-    async fn of_ledger(&self, record: &Record) -> Result<Vec<BalancedQuery>, SkipError> {
-        let query = &record.query;
+    async fn of_ledger(&self, ledger: &Ledger) -> Result<Vec<BalancedQuery>, SkipError> {
+        let query = &ledger.query;
         let used = self.destination.version().query_parameters.get(query).ok_or(RowsError::OtherRules)?;
         let uses = |wanted: &str| used.iter().any(|name| name == wanted);
         let [start, _] = PERIOD;
@@ -136,16 +136,16 @@ impl Balance<'_> {
             |name: &&String| *name != DELIVERED_UNTIL && !(uses(start) && PERIOD.contains(&name.as_str()));
         let within = self.destination.version().rows.scopes_of_balance(self.reach);
         let (mut seen, mut balanced) = (BTreeSet::new(), Vec::new());
-        for scope in balance::last_scopes(self.pool, record.id, within).await?.iter().chain([&Value::Null]) {
+        for scope in balance::last_scopes(self.pool, ledger.id, within).await?.iter().chain([&Value::Null]) {
             let value = |name: &String| {
                 scope.get(name).map(|one| (name.clone(), one.as_str().map_or_else(|| one.to_string(), str::to_owned)))
             };
             let own = used.iter().filter(is_from_scope).map(value).collect::<Option<_>>();
             let Some(own) = own.filter(|_| seen.insert(asked(used, scope).scope)) else { continue };
             balanced.push(if uses(start) {
-                self.of_periods(record, used, own).await?
+                self.of_periods(ledger, used, own).await?
             } else {
-                self.with_scope(record, used, own).await?
+                self.with_scope(ledger, used, own).await?
             });
         }
         if balanced.is_empty() {
@@ -156,15 +156,15 @@ impl Balance<'_> {
 
     async fn with_scope(
         &self,
-        record: &Record,
+        ledger: &Ledger,
         used: &[String],
         scope: BTreeMap<String, String>,
     ) -> Result<BalancedQuery, SkipError> {
         let asked = asked(used, &scope.clone().into_iter().collect());
-        let begun = balance::begin(self.pool, record.id, &asked, self.reach, None).await?.ok_or(RowsError::Waits)?;
+        let begun = balance::begin(self.pool, ledger.id, &asked, self.reach, None).await?.ok_or(RowsError::Waits)?;
         let horizon = used.iter().any(|name| name == DELIVERED_UNTIL).then_some(begun.horizon);
         let mut balanced = BalancedQuery {
-            query: record.query.clone(),
+            query: ledger.query.clone(),
             scope,
             horizon,
             batch: Some(begun.batch),
@@ -172,7 +172,7 @@ impl Balance<'_> {
         };
         let snapshot = self.destination.in_one_snapshot(self.spool);
         self.pass(
-            (&snapshot, record),
+            (&snapshot, ledger),
             begun.batch,
             Start::Watermark(begun.delivered_until),
             Pass::Ordinary,
@@ -182,7 +182,7 @@ impl Balance<'_> {
         if horizon.is_some_and(|horizon| horizon < begun.delivered_until) {
             balanced.forget_counts();
             self.pass(
-                (&snapshot, record),
+                (&snapshot, ledger),
                 begun.batch,
                 Start::Watermark(begun.horizon),
                 Pass::ToHorizon,
@@ -196,7 +196,7 @@ impl Balance<'_> {
         {
             let mut searched = BalancedQuery { scope: balanced.scope.clone(), ..BalancedQuery::default() };
             self.pass(
-                (&snapshot, record),
+                (&snapshot, ledger),
                 search.batch,
                 Start::Watermark(Timestamp(search.back_to)),
                 Pass::Search,
@@ -217,25 +217,25 @@ impl Balance<'_> {
     /// Balances a query with `:period_start`.
     async fn of_periods(
         &self,
-        record: &Record,
+        ledger: &Ledger,
         used: &[String],
         scope: BTreeMap<String, String>,
     ) -> Result<BalancedQuery, SkipError> {
         let [_, end] = PERIOD;
         let (asked, has_end) = (asked(used, &scope.clone().into_iter().collect()), used.iter().any(|name| name == end));
-        let spans = periods::to_balance(self.pool, record, &asked, has_end, self.reach).await?;
+        let spans = periods::to_balance(self.pool, ledger, &asked, has_end, self.reach).await?;
         let Some((first, last)) = spans.first().zip(spans.last()) else {
-            return Ok(BalancedQuery { scope, ..unchecked(&record.query, "No delivered period is within its reach.") });
+            return Ok(BalancedQuery { scope, ..unchecked(&ledger.query, "No delivered period is within its reach.") });
         };
         let snapshot = self.destination.in_one_snapshot(self.spool);
-        if !self.can_widen((&snapshot, record), &scope, &spans).await? {
+        if !self.can_widen((&snapshot, ledger), &scope, &spans).await? {
             let why = "Its rows depend on the length of the period, as sums do, so a late row is not found.";
-            return Ok(BalancedQuery { scope, ..unchecked(&record.query, why) });
+            return Ok(BalancedQuery { scope, ..unchecked(&ledger.query, why) });
         }
-        let begun = balance::begin(self.pool, record.id, &asked, self.reach, Some([first.start.at, last.end.at]));
+        let begun = balance::begin(self.pool, ledger.id, &asked, self.reach, Some([first.start.at, last.end.at]));
         let begun = begun.await?.ok_or(RowsError::Waits)?;
         let mut balanced = BalancedQuery {
-            query: record.query.clone(),
+            query: ledger.query.clone(),
             scope,
             horizon: Some(begun.horizon),
             batch: Some(begun.batch),
@@ -243,12 +243,12 @@ impl Balance<'_> {
         };
         // The next run also returns the rows of the query's own lookback, or all newer ones if it has no upper bound.
         let next = Start::Period([&last.end.text; 2]);
-        self.pass((&snapshot, record), begun.batch, next, Pass::Ordinary, &mut balanced).await?;
+        self.pass((&snapshot, ledger), begun.batch, next, Pass::Ordinary, &mut balanced).await?;
         balanced.forget_counts();
         for span in &spans {
             if balanced.why_incomplete.is_none() {
                 let period = Start::Period([&span.start.text, &span.end.text]);
-                self.pass((&snapshot, record), begun.batch, period, Pass::ToHorizon, &mut balanced).await?;
+                self.pass((&snapshot, ledger), begun.batch, period, Pass::ToHorizon, &mut balanced).await?;
             }
         }
         balanced.complete.extend(balanced.not_checked.is_empty().then_some(begun.batch));
@@ -265,18 +265,18 @@ impl Balance<'_> {
     /// True unless this or an earlier balance has found that a wider period changes the query's rows.
     async fn can_widen(
         &self,
-        (snapshot, record): (&Destination, &Record),
+        (snapshot, ledger): (&Destination, &Ledger),
         scope: &BTreeMap<String, String>,
         spans: &[Span],
     ) -> Result<bool, SkipError> {
         let query_digest = &snapshot.version().query_digest;
-        if balance::is_unbalanced(self.pool, record.id, query_digest).await? {
+        if balance::is_unbalanced(self.pool, ledger.id, query_digest).await? {
             return Ok(false);
         }
-        let filter = self.filter(record, NOTHING_DELIVERED.to_owned(), Arc::new(EveryRow))?;
+        let filter = self.filter(ledger, NOTHING_DELIVERED.to_owned(), Arc::new(EveryRow))?;
         for span in spans {
-            if !filter.can_widen(snapshot, &record.query, &Vec::from_iter(scope.clone()), &span.cuts()).await? {
-                balance::mark_unbalanced(self.pool, record.id, query_digest).await?;
+            if !filter.can_widen(snapshot, &ledger.query, &Vec::from_iter(scope.clone()), &span.cuts()).await? {
+                balance::mark_unbalanced(self.pool, ledger.id, query_digest).await?;
                 return Ok(false);
             }
         }
@@ -285,26 +285,26 @@ impl Balance<'_> {
 
     fn filter(
         &self,
-        record: &Record,
+        ledger: &Ledger,
         delivered_until: String,
         taker: Arc<dyn RowTaker>,
     ) -> Result<RowFilter, RowsError> {
-        let rule = self.destination.version().rows.queries.get(&record.query);
-        let rule = rule.filter(|rule| rule.row_key == record.row_key).ok_or(RowsError::OtherRules)?.clone();
-        let query = FilteredQuery { rule, secret: RowSecret::new(&record.secret.0), delivered_until, taker };
-        Ok(RowFilter::new(BTreeMap::from([(record.query.clone(), query)]), self.spool.clone()))
+        let rule = self.destination.version().rows.queries.get(&ledger.query);
+        let rule = rule.filter(|rule| rule.row_key == ledger.row_key).ok_or(RowsError::OtherRules)?.clone();
+        let query = FilteredQuery { rule, secret: RowSecret::new(&ledger.secret.0), delivered_until, taker };
+        Ok(RowFilter::new(BTreeMap::from([(ledger.query.clone(), query)]), self.spool.clone()))
     }
 
     /// Runs the query once, and adds to the counts in `balanced`.
     async fn pass(
         &self,
-        (snapshot, record): (&Destination, &Record),
+        (snapshot, ledger): (&Destination, &Ledger),
         batch: i64,
         start: Start<'_>,
         pass: Pass,
         balanced: &mut BalancedQuery,
     ) -> Result<(), SkipError> {
-        let Record { query: name, secret, .. } = record;
+        let Ledger { query: name, secret, .. } = ledger;
         let counter = Arc::new(Counter {
             pool: self.pool.clone(),
             batch,
@@ -322,7 +322,7 @@ impl Balance<'_> {
             Start::Watermark(since) => (Zone::default().rfc_3339(since.0), scope),
             Start::Period(bounds) => (NOTHING_DELIVERED.to_owned(), with_period(&scope, bounds)),
         };
-        let filter = self.filter(record, delivered_until, Arc::<Counter>::clone(&counter))?;
+        let filter = self.filter(ledger, delivered_until, Arc::<Counter>::clone(&counter))?;
         let filtered = filter.apply(snapshot);
         let opened = filtered.open_query(name, &parameters).await;
         balanced.not_checked = counter.origin.get().and_then(|(origin, _)| lag_in_words(origin)).into_iter().collect();

@@ -8,18 +8,18 @@ use std::time::Duration;
 use waybill_rules::covered_periods::{Bound, Span};
 use waybill_rules::zone::Zone;
 use waybill_store::rows::balance::{self, DeliveredPeriod};
-use waybill_store::rows::{AskedQuery, records::Record};
+use waybill_store::rows::{AskedQuery, ledgers::Ledger};
 use waybill_store::{Pool, StoreError};
 
 /// The spans within `reach`, oldest first. `has_end` says that the query uses `:period_end`.
 pub(crate) async fn to_balance(
     pool: &Pool,
-    record: &Record,
+    ledger: &Ledger,
     asked: &AskedQuery,
     has_end: bool,
     reach: Duration,
 ) -> Result<Vec<Span>, StoreError> {
-    let found = balance::delivered_periods(pool, record.id, &asked.scope, reach).await?;
+    let found = balance::delivered_periods(pool, ledger.id, &asked.scope, reach).await?;
     let bounds = |DeliveredPeriod { period: (start, end), began_at }: &DeliveredPeriod| {
         let end = end.clone().unwrap_or_else(|| Zone::default().rfc_3339(began_at.0));
         Some([Bound::parse(start)?, Bound::parse(&end)?])

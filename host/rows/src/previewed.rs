@@ -40,19 +40,19 @@ impl PreviewedRows {
             };
             if let Some(pool) = pool {
                 let asked = asked(parameters, scope);
-                let record = preview::record(pool, destination.id, name, rule, &asked.scope).await?;
-                rows.has_other_rules |= !record.as_ref().is_some_and(|record| record.is_in_force);
-                if let Some(record) = record {
-                    rows.waits = record.waits.map(|why| why.0);
-                    query.secret = RowSecret::new(&record.secret.0.0);
-                    query.delivered_until = Zone::default().rfc_3339(record.delivered_until);
+                let ledger = preview::ledger(pool, destination.id, name, rule, &asked.scope).await?;
+                rows.has_other_rules |= !ledger.as_ref().is_some_and(|ledger| ledger.is_active);
+                if let Some(ledger) = ledger {
+                    rows.waits = ledger.waits.map(|why| why.0);
+                    query.secret = RowSecret::new(&ledger.secret.0.0);
+                    query.delivered_until = Zone::default().rfc_3339(ledger.delivered_until);
                     if rule.withholds() {
-                        let watermark = passed_watermark(parameters, record.delivered_until, record.watermark);
+                        let watermark = passed_watermark(parameters, ledger.delivered_until, ledger.watermark);
                         let earlier_period_start =
-                            record.owed_periods_start.and_then(|at| earlier_period_start(destination, &asked, at));
+                            ledger.owed_periods_start.and_then(|at| earlier_period_start(destination, &asked, at));
                         query.taker = Arc::new(DueRows {
                             pool: pool.clone(),
-                            record: record.id,
+                            ledger: ledger.id,
                             watermark,
                             earlier_period_start,
                         });
@@ -90,14 +90,14 @@ impl RowTaker for EveryRow {
 /// Lets through the rows that the ledger with the id `record` considers due.
 struct DueRows {
     pool: Pool,
-    record: i32,
+    ledger: i32,
     watermark: Option<String>,
     earlier_period_start: Option<String>,
 }
 
 impl DueRows {
     async fn among(&self, offer: &RowOffer) -> Result<Vec<u32>, StoreError> {
-        let mut due = preview::due(&self.pool, self.record, &offer.keys, &offer.digests).await?;
+        let mut due = preview::due(&self.pool, self.ledger, &offer.keys, &offer.digests).await?;
         let key_at = |place: &u32| offer.keys.get(*place as usize);
         let (due_keys, mut waiting): (HashSet<_>, _) = (due.iter().filter_map(key_at).collect(), HashSet::new());
         if let old @ [_, ..] = offer.old.0.as_slice() {

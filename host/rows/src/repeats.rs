@@ -44,16 +44,16 @@ impl RepeatSearch<'_> {
     pub async fn count(self, pool: &Pool, spool: &Spool) -> Result<Repeats, String> {
         let Self { destination, query, scope, recorded_as: (name, rule), from_the_start } = self;
         let used = destination.version().query_parameters.get(query).map_or_default(Vec::as_slice);
-        let record = preview::record(pool, destination.id, name, rule, &asked(used, scope).scope).await;
-        let Some(record) = record.map_err(|error| error_chain(&error))? else { return Ok(Repeats::default()) };
-        let counter = Arc::new(Counter { pool: pool.clone(), record: record.id, found: Mutex::default() });
+        let ledger = preview::ledger(pool, destination.id, name, rule, &asked(used, scope).scope).await;
+        let Some(ledger) = ledger.map_err(|error| error_chain(&error))? else { return Ok(Repeats::default()) };
+        let counter = Arc::new(Counter { pool: pool.clone(), ledger: ledger.id, found: Mutex::default() });
         let filtered = FilteredQuery {
             rule: KeyedQuery { amount: None, currency: None, find_by: Vec::new(), ..rule.clone() },
-            secret: RowSecret::new(&record.secret.0.0),
+            secret: RowSecret::new(&ledger.secret.0.0),
             delivered_until: if from_the_start {
                 NOTHING_DELIVERED.to_owned()
             } else {
-                Zone::default().rfc_3339(record.delivered_until)
+                Zone::default().rfc_3339(ledger.delivered_until)
             },
             taker: Arc::<Counter>::clone(&counter),
         };
@@ -73,7 +73,7 @@ impl RepeatSearch<'_> {
 
 struct Counter {
     pool: Pool,
-    record: i32,
+    ledger: i32,
     found: Mutex<Repeats>,
 }
 
@@ -86,7 +86,7 @@ impl Counter {
 impl RowTaker for Counter {
     fn open<'a>(&'a self, origin: &'a Origin, key_type: &'a str) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
-            let question = preview::question(&self.pool, self.record, &origin.identity, key_type).await;
+            let question = preview::question(&self.pool, self.ledger, &origin.identity, key_type).await;
             self.found().question = question.map_err(|error| error_chain(&error))?;
             Ok(())
         })
@@ -94,7 +94,7 @@ impl RowTaker for Counter {
 
     fn take<'a>(&'a self, offer: &'a RowOffer) -> BoxFuture<'a, Result<Vec<u32>, String>> {
         Box::pin(async move {
-            let counts = preview::count_recorded(&self.pool, self.record, &offer.keys, &offer.digests).await;
+            let counts = preview::count_recorded(&self.pool, self.ledger, &offer.keys, &offer.digests).await;
             let ([returned, recorded, changed], mut found) =
                 (counts.map_err(|error| error_chain(&error))?, self.found());
             found.returned += returned;

@@ -13,7 +13,7 @@ use waybill_plugin::{Amounts, Destination, FilteredQuery, RowFilter, RowOffer, R
 use waybill_rules::zone::Zone;
 use waybill_source::{Origin, RowSecret, SourceError};
 use waybill_spool::Spool;
-use waybill_store::rows::records::Record;
+use waybill_store::rows::ledgers::Ledger;
 use waybill_store::rows::{self, Beginning, NewBatches, Taker, decisions};
 use waybill_store::{Pool, StoreError};
 use waybill_telemetry::log::error_chain;
@@ -47,7 +47,7 @@ pub type NamedKeys = HashSet<Uuid>;
 
 pub struct Skip<'a> {
     pub destination: &'a Destination,
-    pub record: &'a Record,
+    pub ledger: &'a Ledger,
     pub scope: &'a BTreeMap<String, String>,
     /// Without named keys, all rows are recorded.
     pub only: Option<NamedKeys>,
@@ -88,13 +88,13 @@ impl Skip<'_> {
 
     /// Returns the batch, unless this is a dry run, and the value of `:delivered_until`.
     async fn begin(&self, pool: &Pool) -> Result<(Option<i64>, OffsetDateTime), RowsError> {
-        let (version, name) = (self.destination.version(), &self.record.query);
+        let (version, name) = (self.destination.version(), &self.ledger.query);
         let rules = &version.rows.queries;
-        let has_the_key = rules.get(name).is_some_and(|rule| rule.row_key == self.record.row_key);
+        let has_the_key = rules.get(name).is_some_and(|rule| rule.row_key == self.ledger.row_key);
         let parameters = version.query_parameters.get(name).filter(|_| has_the_key).ok_or(RowsError::OtherRules)?;
         let query = asked(parameters, &self.scope.clone().into_iter().collect());
         let Some((by, reason)) = self.decision.clone() else {
-            return Ok((None, decisions::next_start(pool, self.record.id, &query.scope).await?));
+            return Ok((None, decisions::next_start(pool, self.ledger.id, &query.scope).await?));
         };
         let taker = Taker::Skip { by, reason, within: self.within };
         let asked = BTreeMap::from([(name.clone(), query)]);
@@ -121,12 +121,12 @@ impl Skip<'_> {
         batch: Option<i64>,
         start: OffsetDateTime,
     ) -> Result<SkipCounts, SkipError> {
-        let Record { id: record, query: name, secret, .. } = self.record;
+        let Ledger { id: ledger, query: name, secret, .. } = self.ledger;
         let recorder = Arc::new(Recorder {
             pool: pool.clone(),
-            record: *record,
+            ledger: *ledger,
             batch,
-            reads_status: batch.is_none() || decisions::has_unsettled_files(pool, *record).await?,
+            reads_status: batch.is_none() || decisions::has_unsettled_files(pool, *ledger).await?,
             unseen: self.only.clone().map(Mutex::new),
             secret: RowSecret::new(&secret.0),
             counts: Mutex::default(),
@@ -155,7 +155,7 @@ impl Skip<'_> {
         }
         // An unknown key may be misspelled. The intended row would then be sent, so jobs wait for a person.
         if batch.is_some() && !self.anyway && !unknown.is_empty() {
-            decisions::doubt(pool, *record).await?;
+            decisions::doubt(pool, *ledger).await?;
         }
         for keys in not_returned.chunks(CHUNK_KEYS) {
             recorder.record(keys, &[], Amounts::default()).await?;
@@ -175,7 +175,7 @@ impl Skip<'_> {
 /// Records or counts the rows that it is offered, and passes none on.
 struct Recorder {
     pool: Pool,
-    record: i32,
+    ledger: i32,
     batch: Option<i64>,
     /// Whether to read the status of each row first. That takes time, so only a dry run does it, or a skip while some
     /// files are not settled.
@@ -216,7 +216,7 @@ impl Recorder {
         let mut counts = self.counts.lock().await;
         let mut recorded = 0;
         if self.reads_status {
-            let status = decisions::standing(&self.pool, self.record, keys, digests).await?;
+            let status = decisions::standing(&self.pool, self.ledger, keys, digests).await?;
             counts.unsettled += status.open.unsigned_abs();
             let changed = if digests.is_empty() { 0 } else { status.changed };
             recorded = (status.new + changed + status.open).unsigned_abs();

@@ -12,7 +12,7 @@ use waybill_rules::keeping::{RowTable, shown_value};
 use waybill_rules::rows::{DELIVERED_UNTIL, KeyedQuery};
 use waybill_rules::zone::Zone;
 use waybill_source::{RowSecret, SourceError};
-use waybill_store::rows::records::Record;
+use waybill_store::rows::ledgers::Ledger;
 use waybill_store::rows::search::RowsOfLedger;
 
 /// Some rows of one query.
@@ -38,13 +38,13 @@ pub struct RowValues {
 }
 
 impl RowValues {
-    fn new(record: &Record, rule: Option<&KeyedQuery>, columns: Vec<String>, are_current: bool) -> Self {
+    fn new(ledger: &Ledger, rule: Option<&KeyedQuery>, columns: Vec<String>, are_current: bool) -> Self {
         Self {
-            query: record.query.clone(),
+            query: ledger.query.clone(),
             columns,
             rows: BTreeMap::new(),
             are_current,
-            row_key: record.row_key.clone(),
+            row_key: ledger.row_key.clone(),
             amount: rule.and_then(|rule| rule.amount.clone()),
             currency: rule.and_then(|rule| rule.currency.clone()),
             find_by: rule.map_or_default(|rule| rule.find_by.clone()),
@@ -86,9 +86,9 @@ impl RowValues {
     }
 
     /// The wanted rows among those that were kept with a file.
-    pub fn kept(record: &Record, rule: Option<&KeyedQuery>, table: &RowTable, wanted: &HashSet<Uuid>) -> Self {
-        let mut values = Self::new(record, rule, table.columns.clone(), false);
-        let (key, secret) = (values.key_positions(), RowSecret::new(&record.secret.0));
+    pub fn kept(ledger: &Ledger, rule: Option<&KeyedQuery>, table: &RowTable, wanted: &HashSet<Uuid>) -> Self {
+        let mut values = Self::new(ledger, rule, table.columns.clone(), false);
+        let (key, secret) = (values.key_positions(), RowSecret::new(&ledger.secret.0));
         for row in &table.rows {
             let id = secret.key(key.iter().filter_map(|at| row.get(*at)).map(String::as_str));
             if wanted.contains(&id) {
@@ -101,7 +101,7 @@ impl RowValues {
     /// Runs the query with a job's parameters, and reads until it has found all the wanted rows.
     pub async fn current(
         destination: &Destination,
-        record: &Record,
+        ledger: &Ledger,
         scope: &Value,
         wanted: &RowsOfLedger,
     ) -> Result<Self, SourceError> {
@@ -109,11 +109,11 @@ impl RowValues {
         let own = scope.as_object().into_iter().flatten().map(|(name, value)| (name.clone(), text(value)));
         let parameters: Vec<_> =
             own.chain([(DELIVERED_UNTIL.to_owned(), Zone::default().rfc_3339(wanted.since))]).collect();
-        let mut rows = destination.open_query(&record.query, &parameters).await?;
+        let mut rows = destination.open_query(&ledger.query, &parameters).await?;
         let columns: Vec<_> = rows.columns().iter().map(|column| column.name.clone()).collect();
-        let (width, rule) = (columns.len().max(1), destination.version().rows.queries.get(&record.query));
-        let mut values = Self::new(record, rule, columns, true);
-        let (key, secret) = (values.key_positions(), RowSecret::new(&record.secret.0));
+        let (width, rule) = (columns.len().max(1), destination.version().rows.queries.get(&ledger.query));
+        let mut values = Self::new(ledger, rule, columns, true);
+        let (key, secret) = (values.key_positions(), RowSecret::new(&ledger.secret.0));
         let mut missing: HashSet<_> = wanted.keys.iter().collect();
         while !missing.is_empty() && !key.is_empty() {
             let batch = rows.next_batch().await?;

@@ -12,12 +12,12 @@ use uuid::Uuid;
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::job::status::Status;
 
+use crate::attention::incidents::Incident;
+use crate::attention::problems::FileState;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::database::timestamp::Timestamp;
-use crate::owed::incidents::Incident;
-use crate::owed::problems::FileState;
 use crate::piece_content::{self, PieceContent};
 
 /// A change of a job or destination: the body of a webhook, and the data of a server-sent event.
@@ -46,7 +46,8 @@ pub struct EventData {
     /// The id of the automatic retry that will replace this failed job, or may still do so. Do not create a new job
     /// then.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub awaits_standing_order: Option<i64>,
+    #[serde(rename = "awaits_standing_order")]
+    pub awaits_automatic_retry: Option<i64>,
     /// The set's own job, if this job is a member that sends one of its files.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub member_of: Option<Uuid>,

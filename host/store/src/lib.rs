@@ -16,6 +16,7 @@ mod access;
 pub mod adopted_files;
 pub mod answers;
 mod attempts;
+pub mod attention;
 mod database;
 mod destinations;
 pub mod events;
@@ -30,7 +31,6 @@ pub mod name_waits;
 pub mod order;
 mod outbox;
 mod outcomes;
-pub mod owed;
 pub mod period_waits;
 pub mod piece_content;
 pub mod pieces;
@@ -75,8 +75,8 @@ pub use database::pools::{ConnectOptions, Pool, connect, connect_with_own_sessio
 pub use database::timestamp::Timestamp;
 pub use database::write::Write;
 pub use destinations::acknowledgment_period::acknowledgment_period;
-pub use destinations::agreement_in_force::{
-    AgreementInForce, NamingTerms, RegisteredTerms, agreement_in_force, naming_terms, registered_terms,
+pub use destinations::active_agreement::{
+    ActiveAgreement, NamingTerms, RegisteredTerms, active_agreement, naming_terms, registered_terms,
 };
 pub use destinations::clear_pause::clear_pause;
 pub use destinations::destination_state::{
@@ -100,7 +100,7 @@ pub use destinations::take_probe::take_probe;
 pub use destinations::upsert_destination::{
     JoinOutcome, JoinedDestination, PresentedVersion, differing_digests, upsert_destinations,
 };
-pub use destinations::{calendars, in_force, mounts, obstacles, query_checks, signed_bundles, versions};
+pub use destinations::{active_versions, calendars, mounts, obstacles, query_checks, signed_bundles, versions};
 pub use history::answer_to::answer_to;
 pub use history::attempt_on_record::attempt_on_record;
 pub use history::events_of::{
@@ -140,7 +140,7 @@ pub use recovery::find_expired::{AttemptStage, ExpiredAfter, ExpiredAttempt, Tak
 pub use recovery::take_over;
 pub use replacements::accepted_meanwhile::accepted_meanwhile;
 pub use replacements::automatic_retries::{
-    StandingOrder, create_automatic_retries, give_standing_order, standing_order,
+    AutomaticRetry, automatic_retry, create_automatic_retries, set_automatic_retry,
 };
 pub use replacements::create_replacement::{
     NewReplacement, OpenAttempt, ReplacementRefused, create_replacement, open_attempts,

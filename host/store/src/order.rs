@@ -1,7 +1,7 @@
 //! Reads serial numbers, and records people's decisions about them and about the delivery order.
 //!
 //! A trigger gives a job its serial number and its position in the delivery order when the job is claimed. The table
-//! `turns` stores both, so a "turn" is such a position. A counter with the setting `reset` starts again in each period,
+//! `order_positions` stores both. A counter with the setting `reset` starts again in each period,
 //! such as each day.
 
 use sqlx::types::Json;
@@ -27,17 +27,17 @@ pub enum ReleasedSerial {
 
 /// Lets later jobs pass a delivery that has ended without being delivered, and that blocks the delivery order.
 /// Returns `None` for any other delivery.
-pub async fn release_turn(pool: &Pool, job: Uuid, by: &str) -> Result<Option<ReleasedSerial>, StoreError> {
+pub async fn release_position(pool: &Pool, job: Uuid, by: &str) -> Result<Option<ReleasedSerial>, StoreError> {
     let query = sqlx::query!(
-        r#"-- store::release_turn
+        r#"-- store::release_position
            SELECT released AS "released!", number AS serial, given_back AS "given_back!",
                   (SELECT rules #> '{counting,reset}' FROM export_jobs AS job JOIN destinations ON destinations.id = destination_id
                    WHERE job.id = $1) IS NOT NULL AS "has_periods!"
-           FROM release_turn($1, $2)"#,
+           FROM release_position($1, $2)"#,
         job,
         by
     );
-    let row = run!(pool, "release_turn", query.fetch_one)?;
+    let row = run!(pool, "release_position", query.fetch_one)?;
     Ok(row.released.then_some(match row.serial {
         None => ReleasedSerial::Unnumbered,
         Some(serial) if !row.given_back => ReleasedSerial::Spent(serial),
@@ -61,7 +61,7 @@ pub async fn claimed_number(pool: &Pool, job: Uuid) -> Result<ClaimedNumber, Sto
            SELECT serial AS "serial?", CASE WHEN serial IS NULL AND rules ? 'counting' THEN day END AS none_left_on,
                   jsonb_build_object('day_serial', coalesce(day_serial, 1), 'rows_before', coalesce(rows_before, 0)) AS "counts!: Json<Counts>"
            FROM export_jobs AS job JOIN destinations ON destinations.id = job.destination_id
-           LEFT JOIN turns ON original_job_id = coalesce(job.replaces_job_id, job.id)
+           LEFT JOIN order_positions ON original_job_id = coalesce(job.replaces_job_id, job.id)
            WHERE job.id = $1"#,
         job
     );

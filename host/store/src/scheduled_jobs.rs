@@ -37,7 +37,7 @@ pub async fn bound_queries(pool: &Pool, job: Uuid) -> Result<Option<BoundQueries
                           WHERE destination_id = bound.destination_id AND version.query_digest = bound.query_digest
                             AND is_still_served(served)) AS "are_served!",
                   EXISTS (SELECT FROM destination_versions
-                          WHERE destination_id = bound.destination_id AND in_force_since IS NOT NULL
+                          WHERE destination_id = bound.destination_id AND active_since IS NOT NULL
                             AND parameters && '{period_start,period_end}') AS "current_use_period!"
            FROM scheduled_jobs AS bound JOIN export_jobs AS job ON job.id = bound.job_id AND job.destination_id = bound.destination_id
            WHERE bound.job_id = $1"#,

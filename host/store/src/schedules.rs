@@ -137,7 +137,7 @@ pub async fn list_among(
                   began_at AS "began_at!", earliest_start, greatest(began_at, returned_at) AS "added_at!",
                   (SELECT min(installed_on) FROM _sqlx_migrations WHERE version >= 129) AS "upgraded_at!",
                   to_jsonb(overlap) AS "overlap: _",
-                  coalesce(in_force.parameters, '{}') AS "parameters!",
+                  coalesce(active.parameters, '{}') AS "parameters!",
                   coalesce(destination.rules -> 'rows', '{"queries": {}}') AS "rows!: _",
                   to_jsonb(ARRAY(SELECT period FROM open_periods AS period
                                  WHERE period.chain = schedule.chain AND closed_at IS NULL ORDER BY period_start)) AS "runs_without_job!: _",
@@ -155,7 +155,7 @@ pub async fn list_among(
                  SELECT destination_id, chain, name, definition, since, last_occurrence, began_at, earliest_start,
                         known_system, known_timeline, true, closed, NULL, NULL, NULL, overlap FROM removed_schedules) AS schedule
            JOIN destinations_among($1, $2) AS destination ON destination.id = schedule.destination_id
-           LEFT JOIN destination_versions AS in_force ON in_force.destination_id = destination.id AND in_force.in_force_since IS NOT NULL
+           LEFT JOIN destination_versions AS active ON active.destination_id = destination.id AND active.active_since IS NOT NULL
            ORDER BY destination.name, destination.id, removed, schedule.name"#,
         tenants,
         destinations

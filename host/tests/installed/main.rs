@@ -4,6 +4,7 @@
 #![cfg(test)]
 
 mod answers;
+mod attention;
 mod database;
 mod files;
 mod hosts;
@@ -12,7 +13,6 @@ mod input;
 mod job_commands;
 mod kept_files;
 mod outcomes;
-mod owed;
 mod partners;
 mod plugin_commands;
 mod proof;

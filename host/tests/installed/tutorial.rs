@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use waybill_tests::services::free_port;
 use waybill_tests::{Database, Installation, Sshd, repository};
 
-use crate::owed::messages::mail_server;
+use crate::attention::messages::mail_server;
 
 /// Printed after each block of commands, to tell their outputs apart.
 const END_OF_STEP: &str = "-- end of step --";

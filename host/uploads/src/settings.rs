@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use waybill_remote::{Access, Account, Endpoint, RoleSource, SettingFault, WrittenBucket, WrittenProxy, WrittenSecret};
+use waybill_remote::{Access, Account, Endpoint, RoleSource, SettingError, WrittenBucket, WrittenProxy, WrittenSecret};
 
 /// The store for files that come with their jobs, and for kept files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -97,7 +97,7 @@ impl UploadSettings {
         self.account_at(bucket).map(Some).map_err(|fault| fault.what)
     }
 
-    fn account_at(&self, bucket: &str) -> Result<Account, SettingFault> {
+    fn account_at(&self, bucket: &str) -> Result<Account, SettingError> {
         let bucket = WrittenBucket {
             bucket,
             region: Some(&self.region),

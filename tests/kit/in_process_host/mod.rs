@@ -320,7 +320,7 @@ impl InProcessHost {
 
     async fn pass_time(&self) -> anyhow::Result<()> {
         for statement in [
-            "UPDATE destinations SET paused_at = paused_at - interval '1 hour', paused_until = paused_until - interval '1 hour'",
+            "UPDATE destinations SET unreachable_since = unreachable_since - interval '1 hour', unreachable_until = unreachable_until - interval '1 hour'",
             "UPDATE outbox_claims SET ready_at = clock_timestamp() WHERE ready_at > clock_timestamp()",
             "UPDATE wakeups SET ready_at = clock_timestamp() WHERE ready_at > clock_timestamp()",
         ] {

@@ -55,7 +55,7 @@ async fn plg_01_the_newest_manifest_stays_active_and_registering_does_not_enable
 
     let newer = JoinedDestination { name: "south".to_owned(), revision: 3, ..first.clone() };
     assert_eq!(join(&db, &newer).await?, JoinOutcome::Joined);
-    assert_eq!(join(&db, &first).await?, JoinOutcome::Older { in_force: 3 });
+    assert_eq!(join(&db, &first).await?, JoinOutcome::Older { active: 3 });
     let edited = JoinedDestination { name: "west".to_owned(), ..newer.clone() };
     assert_eq!(join(&db, &edited).await?, JoinOutcome::Joined, "the same revision replaces");
     // The operator's settings may change under the same revision. The plugins and the manifest may not.
@@ -391,7 +391,7 @@ async fn del_05_a_server_check_applies_only_to_the_server_that_was_checked() -> 
     db.run(
         Role::Worker,
         &format!(
-            "INSERT INTO destination_checks (id, tenant_id, destination_id, requested_by)
+            "INSERT INTO server_checks (id, tenant_id, destination_id, requested_by)
          VALUES ('{}', '{}', '{}', 'olga')",
             Uuid::nil(),
             db.tenant,
@@ -402,7 +402,7 @@ async fn del_05_a_server_check_applies_only_to_the_server_that_was_checked() -> 
     db.run(
         Role::Worker,
         &format!(
-                "UPDATE destination_checks SET finished_at = clock_timestamp(), server_fingerprint = 'openssh',
+                "UPDATE server_checks SET finished_at = clock_timestamp(), server_fingerprint = 'openssh',
                              checked = '{CHECKED}', problem = 'the scratch directory is full' WHERE finished_at IS NULL"
             ),
     )
@@ -439,7 +439,7 @@ async fn plg_01_enabling_verifies_that_its_check_and_contract_are_still_current(
     let moved = JoinedDestination { digests: json!({ "checked": "moved" }), ..destination.clone() };
     assert_eq!(join(&db, &moved).await?, JoinOutcome::Joined, "the operator's part is free");
     assert_eq!(enable(&switch, &contract, second).await?, SwitchOutcome::Changed, "the check was another server's");
-    let agreed = store::agreement_in_force(&db.api, TenantId(db.tenant), DestinationId(destination.id))
+    let agreed = store::active_agreement(&db.api, TenantId(db.tenant), DestinationId(destination.id))
         .await?
         .context("it is gone")?;
     assert_eq!(agreed.checked.as_deref(), Some("moved"));
@@ -459,11 +459,11 @@ async fn plg_01_enabling_verifies_that_its_check_and_contract_are_still_current(
     let unknown = store::keep_check(&db.worker, check_of(Uuid::new_v4(), "openssh", json!({}))).await?;
     assert!(
         !unknown
-            && store::agreement_in_force(&db.api, TenantId(Uuid::new_v4()), DestinationId(destination.id))
+            && store::active_agreement(&db.api, TenantId(Uuid::new_v4()), DestinationId(destination.id))
                 .await?
                 .is_none()
     );
-    let agreed = store::agreement_in_force(&db.api, TenantId(db.tenant), DestinationId(destination.id))
+    let agreed = store::active_agreement(&db.api, TenantId(db.tenant), DestinationId(destination.id))
         .await?
         .context("it is gone")?;
     assert_eq!((agreed.contract, agreed.manifest), (contract, destination.manifest));

@@ -47,7 +47,7 @@ async fn del_05_a_server_that_changed_is_checked_again_before_it_is_delivered_to
     let (form, tried) = delivered(&host, &server).await?;
     assert_eq!(form, PublishForm::Rename, "delivered to by what the old server was shown to do");
     assert!(tried > 3, "nothing was tried: {tried}");
-    let kept: i64 = sqlx::query_scalar("SELECT count(DISTINCT server_fingerprint) FROM destination_checks")
+    let kept: i64 = sqlx::query_scalar("SELECT count(DISTINCT server_fingerprint) FROM server_checks")
         .fetch_one(&host.admin)
         .await?;
     assert_eq!(kept, 2);
@@ -95,8 +95,9 @@ async fn del_05_a_server_that_no_longer_fits_the_contract_is_sent_nothing_until_
     let worker = host.worker().await?;
     let id = host.create().await?;
     let why = waits_for_a_person(&host, id, 1).await?;
-    let resumed = format!("waybill partner resume {DESTINATION}");
-    for part in ["overwrites_last", "mail of 3 May", "posix-rename@openssh.com", "partner.toml", &resumed] {
+    for part in
+        ["overwrites_last", "mail of 3 May", "posix-rename@openssh.com", "partner.toml", "resume the destination"]
+    {
         assert!(why.contains(part), "{part} is not in: {why}");
     }
     let job = host.job(id).await?;
@@ -163,7 +164,7 @@ async fn del_05_a_server_that_refuses_scratch_files_needs_attention_or_pauses_de
         assert_eq!((state.attention.is_some(), state.pause.is_some()), (needs_a_person, !needs_a_person), "{text}");
         let job = host.until(id, Status::Queued).await?;
         assert_eq!(job.delivery_authorized_at, None, "{text}: it was authorized");
-        let problem: String = sqlx::query_scalar("SELECT problem FROM destination_checks ORDER BY finished_at LIMIT 1")
+        let problem: String = sqlx::query_scalar("SELECT problem FROM server_checks ORDER BY finished_at LIMIT 1")
             .fetch_one(&host.admin)
             .await?;
         assert!(problem.contains(text), "{problem}");
@@ -187,7 +188,7 @@ async fn del_05_jobs_that_meet_a_new_server_at_once_check_it_once() -> anyhow::R
     for job in jobs {
         host.until(job, Status::Completed).await?;
     }
-    let checks: i64 = sqlx::query_scalar("SELECT count(*) FROM destination_checks").fetch_one(&host.admin).await?;
+    let checks: i64 = sqlx::query_scalar("SELECT count(*) FROM server_checks").fetch_one(&host.admin).await?;
     assert_eq!(checks, 1, "each job checked it");
     Ok(())
 }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::Result;
 use regex::Regex;
 use serde_json::json;
-use waybill_operations::owed::watcher::Watcher;
+use waybill_operations::attention::watcher::Watcher;
 use waybill_rules::attention::{Announcement, AttentionKind, Impact, Source};
 use waybill_rules::job::status::Role;
+use waybill_store::attention::findings::{self, RecordedFinding};
 use waybill_store::events::{self, Subscription};
-use waybill_store::owed::findings::{self, RecordedFinding};
 use waybill_tests::repository;
 
 use super::fixture::{FAILED, KeyedDestination};
@@ -89,7 +89,7 @@ async fn every_kind_that_sql_can_list_is_a_concern_or_a_note_in_rust() -> Result
 
 #[test]
 fn the_lists_of_kinds_in_sql_are_those_of_rust() -> Result<()> {
-    let snoozes = source("owed/snoozes.sql")?;
+    let snoozes = source("attention/snoozes.sql")?;
     assert_eq!(
         lists(r"WHEN check_name IN \(([^)]+)\)", &snoozes),
         [Impact::BlocksJobs, Impact::AffectsNewJobs, Impact::LeavesRowsOwed]
@@ -99,7 +99,7 @@ fn the_lists_of_kinds_in_sql_are_those_of_rust() -> Result<()> {
     assert!(!single.is_empty() && single.is_subset(&kinds(AttentionKind::can_be_snoozed)), "{single:?}");
 
     let requests = kinds(|kind| kind.treatment().announcement == Announcement::AsApprovalRequest);
-    let in_sql = source("owed/incidents.sql")? + &source("reports/concerns.sql")?;
+    let in_sql = source("attention/incidents.sql")? + &source("reports/concerns.sql")?;
     assert_eq!(lists(r"(?:WHERE kind|incident.cause) IN \(([^)]+)\)", &in_sql), vec![requests; 3]);
     Ok(())
 }

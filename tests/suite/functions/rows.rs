@@ -183,7 +183,7 @@ async fn many_rows_of_a_failed_file_are_taken_again_quickly_despite_stale_planne
         let taken = rows::take(&acme.worker, batch, 0, &keys, &digests, &[], &[]).await?.unwrap();
         assert!(taken.len() == keys.len() && rows::finish(&acme.worker, batch, 33_000, true).await?);
         acme.publish(super::fixture::Build { of, taken }, outcome).await?;
-        sqlx::query("ANALYZE row_entries, row_debts").execute(&acme.admin).await?;
+        sqlx::query("ANALYZE row_entries, owed_rows").execute(&acme.admin).await?;
     }
     assert!(rows::owed::summary(&acme.api, acme.destination).await?.owed.is_empty());
     Ok(())

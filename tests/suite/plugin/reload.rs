@@ -326,9 +326,9 @@ async fn plg_01_a_host_with_an_older_manifest_serves_it_and_leaves_the_newer_one
         let row = sqlx::query_scalar("SELECT to_jsonb(one) FROM destinations AS one WHERE id = $1").bind(DESTINATION);
         Ok(row.fetch_one(&host.admin).await?)
     };
-    let in_force = row().await?;
+    let active = row().await?;
     let contract = serde_json::to_value(&host.registry.bundles()[0].manifest.contract)?;
-    assert_eq!((&in_force["revision"], &in_force["contract"]), (&2.into(), &contract));
+    assert_eq!((&active["revision"], &active["contract"]), (&2.into(), &contract));
     assert_ne!(serde_json::to_value(&host.bundle.manifest.contract)?, contract, "the new contract is the old one");
 
     // From here on, this host plays the other one. Its bundle has the first revision, with an edit by its operator.
@@ -339,7 +339,7 @@ async fn plg_01_a_host_with_an_older_manifest_serves_it_and_leaves_the_newer_one
     assert_eq!(settled(&registrar).await?, [older], "it was refused, or called newer than it is");
     let served = host.registry.find(DESTINATION).context("it is not served")?;
     assert_eq!((served.bundle.manifest.revision, served.destination.name.as_str()), (1, "acme, older"));
-    assert_eq!(row().await?, in_force, "what is in force was changed by an older bundle");
+    assert_eq!(row().await?, active, "what is in force was changed by an older bundle");
     let (_worker, _dispatcher) = (host.worker().await?, host.dispatcher().await?);
     let job = host.create().await?;
     host.until(job, Status::Completed).await?;

@@ -195,8 +195,8 @@ impl Actors {
 
     /// Ends all pauses, as if time had passed.
     pub async fn end_pauses(&self) -> anyhow::Result<()> {
-        let statement = "UPDATE destinations SET paused_until = clock_timestamp() - interval '1 s'
-                         WHERE paused_until IS NOT NULL AND $1 IS NOT NULL";
+        let statement = "UPDATE destinations SET unreachable_until = clock_timestamp() - interval '1 s'
+                         WHERE unreachable_until IS NOT NULL AND $1 IS NOT NULL";
         self.unguarded(statement, Uuid::nil()).await
     }
 

@@ -339,19 +339,19 @@ async fn ops_04_recovery_mode_counts_only_open_jobs_and_unknown_outcomes_without
     bring(&actors, &actors.new_job(), Stage::Running).await?;
     let state = store::database_state(&reader).await?;
     assert_eq!(state.held_back, HeldBack { queued: 1, owned: 0, unproven: 1 });
-    assert!(!state.standing);
-    // Neither an acceptance for one job nor an advance acceptance (`standing`) for another cluster counts as an advance
+    assert!(!state.in_advance);
+    // Neither an acceptance for one job nor an advance acceptance (`in_advance`) for another cluster counts as an advance
     // acceptance here.
-    let words = |job: &str, system: &str, standing: bool| {
+    let words = |job: &str, system: &str, in_advance: bool| {
         format!(
-            "INSERT INTO accepted_losses (job_id, system, timeline, standing, fences_intact, statement, accepted_by)
-             SELECT {job}, {system}, timeline, {standing}, false, 'nothing after noon', 'rosa' FROM database_history()"
+            "INSERT INTO accepted_losses (job_id, system, timeline, in_advance, fences_intact, statement, accepted_by)
+             SELECT {job}, {system}, timeline, {in_advance}, false, 'nothing after noon', 'rosa' FROM database_history()"
         )
     };
     let queued = actors.queued().await?;
     assert_eq!(actors.run(Role::Corrector, &words(&format!("'{queued}'"), "system", false)).await?, 1);
     assert_eq!(actors.run(Role::Corrector, &words("NULL", "system + 1", true)).await?, 1);
-    assert!(!store::database_state(&reader).await?.standing);
+    assert!(!store::database_state(&reader).await?.in_advance);
     Ok(())
 }
 

@@ -145,7 +145,7 @@ pub async fn everything(actors: &Actors) -> anyhow::Result<BTreeMap<String, Stri
         "outbox_claims",
         "wakeups",
         "destinations",
-        "destination_checks",
+        "server_checks",
         "final_names",
         "final_name_uses",
         "looks",

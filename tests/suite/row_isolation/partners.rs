@@ -17,7 +17,7 @@ async fn clm_06_an_unfinished_server_check_does_not_replace_the_last_finished_on
     let proof = json!({ "form": "link" });
     store::keep_check(&actors.worker, check_of(actors.destination, "openssh", proof.clone())).await?;
     let asked = format!(
-        "INSERT INTO destination_checks (id, tenant_id, destination_id, requested_by, server, server_fingerprint, checked)
+        "INSERT INTO server_checks (id, tenant_id, destination_id, requested_by, server, server_fingerprint, checked)
          VALUES ('{}', '{}', '{}', 'rosa', '{{}}', 'openssh', '{CHECKED}')",
         Uuid::new_v4(),
         actors.tenant,
@@ -35,7 +35,7 @@ async fn plg_01_a_server_check_is_stored_and_returned_for_its_own_destination() 
     let other = actors.destination(actors.tenant, json!({})).await?;
     let open = Uuid::new_v4();
     let asked = format!(
-        "INSERT INTO destination_checks (id, tenant_id, destination_id, requested_by, checked)
+        "INSERT INTO server_checks (id, tenant_id, destination_id, requested_by, checked)
          VALUES ('{open}', '{}', '{}', 'rosa', '{CHECKED}')",
         actors.tenant, actors.destination
     );
@@ -49,7 +49,7 @@ async fn plg_01_a_server_check_is_stored_and_returned_for_its_own_destination() 
         let latest = store::latest_check(&actors.api, destination, CHECKED).await?.context("no check")?;
         assert_eq!(latest.proof, Some(json!({ "form": form })), "the check of another server counts");
     }
-    let left = format!("SELECT count(*) FROM destination_checks WHERE id = '{open}' AND finished_at IS NULL");
+    let left = format!("SELECT count(*) FROM server_checks WHERE id = '{open}' AND finished_at IS NULL");
     assert_eq!(actors.count(&left).await?, 1, "what was asked for and not done is as it was");
     Ok(())
 }
@@ -156,7 +156,7 @@ async fn plg_01_enabling_is_decided_by_the_destinations_own_finished_check() -> 
     let as_it_is = format!("UPDATE destinations SET digests = jsonb_build_object('checked', '{CHECKED}')");
     // This check is requested, but not finished.
     let asked = format!(
-        "INSERT INTO destination_checks (id, tenant_id, destination_id, requested_by, checked)
+        "INSERT INTO server_checks (id, tenant_id, destination_id, requested_by, checked)
          VALUES ('{}', '{}', '{ours}', 'rosa', '{CHECKED}')",
         Uuid::new_v4(),
         actors.tenant

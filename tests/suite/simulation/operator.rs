@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use uuid::Uuid;
+use waybill_operations::attention::dismiss::{OneDismissal, dismiss};
+use waybill_operations::attention::overview;
 use waybill_operations::explain::{AnswerKind, DeliveryState, Story};
-use waybill_operations::owed::attention;
-use waybill_operations::owed::dismiss::{OneDismissal, dismiss};
 use waybill_operations::{Action, JobRef, OperationError, jobs, rows};
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::attention::AttentionKind;
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::rows::RowsWait;
 use waybill_rules::verbs::{GiveUp, RowsDecision};
-use waybill_store::owed::problems::FileState;
+use waybill_store::attention::problems::FileState;
+use waybill_store::rows::ledgers;
 use waybill_store::rows::owed::{self, RowStanding, WhyOwed};
-use waybill_store::rows::records;
 
 use super::world::{Luck, MINUTE, World};
 
@@ -26,7 +26,7 @@ fn decision() -> (String, String) {
 
 /// True if an automatic retry or a later file will bring the job's rows.
 fn rows_will_follow(story: &Story) -> bool {
-    story.delivery.state == DeliveryState::AwaitsStandingOrder
+    story.delivery.state == DeliveryState::AwaitsAutomaticRetry
         || story.keyed_rows.as_ref().is_some_and(|rows| {
             matches!(rows.owed.state, Some(FileState::Failed | FileState::Rejected))
                 && rows.owed.counts.contains_key(&WhyOwed::OnItsWay)
@@ -74,7 +74,7 @@ impl World {
         if !balanced.owed.is_empty() || balanced.queries.iter().any(|one| !one.not_checked.is_empty()) {
             return Ok(false);
         }
-        let is_green = attention::all_concerns(&self.db.api, None, None).await?.is_empty();
+        let is_green = overview::all_concerns(&self.db.api, None, None).await?.is_empty();
         let lost: Vec<_> =
             self.lacking().into_iter().filter(|id| self.is_selected(*id) && !self.table[id].is_on_hold).collect();
         ensure!(!is_green || lost.is_empty(), "all is green, and the partner lacks {lost:?}");
@@ -84,7 +84,7 @@ impl World {
     pub async fn follow_advice(&mut self) -> Result<()> {
         self.answer_questions().await?;
         self.db.ask("close_problems()::text").await?;
-        for concern in attention::all_concerns(&self.db.api, None, None).await? {
+        for concern in overview::all_concerns(&self.db.api, None, None).await? {
             match (concern.job, concern.kind) {
                 (Some(job), _) => Box::pin(self.follow_explanation(job)).await?,
                 (None, AttentionKind::RowsMissed) => self.decide_missed_rows().await?,
@@ -102,7 +102,7 @@ impl World {
     }
 
     async fn answer_questions(&mut self) -> Result<()> {
-        while let Some(wait) = records::wait_of(&self.db.api, self.db.destination).await? {
+        while let Some(wait) = ledgers::wait_of(&self.db.api, self.db.destination).await? {
             let change = waybill_store::rows::change::read(&self.db.api, self.db.destination).await?;
             self.steps.push(format!("  operator: {wait:?} {change:?}"));
             if wait != RowsWait::OtherReceiver && self.sends_changes {
@@ -164,7 +164,7 @@ impl World {
             Some(Action::GiveUp { .. } | Action::RunNow { .. }) => {}
             // An earlier step has closed this problem.
             Some(Action::Create { .. })
-                if waybill_store::owed::problems::list(&self.db.api, None, None, 50)
+                if waybill_store::attention::problems::list(&self.db.api, None, None, 50)
                     .await?
                     .listed
                     .iter()

@@ -121,7 +121,7 @@ impl World {
     }
 
     pub async fn digests(&self) -> Result<impl Fn(u32) -> Uuid + use<>> {
-        let record = waybill_operations::rows::record_in_force(
+        let record = waybill_operations::rows::active_ledger(
             &self.db.api,
             TenantId(self.db.tenant),
             DestinationId(self.db.destination),

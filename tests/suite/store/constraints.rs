@@ -124,7 +124,7 @@ async fn rpl_04_the_database_refuses_a_replacement_that_fits_no_original() -> an
 async fn plg_01_a_server_check_cannot_store_a_proof_without_its_observations() -> anyhow::Result<()> {
     let db = SeededDatabase::new().await?;
     let asked = format!(
-        "INSERT INTO destination_checks (id, tenant_id, destination_id, requested_by) VALUES ('{}', '{}', '{}', 'olga')",
+        "INSERT INTO server_checks (id, tenant_id, destination_id, requested_by) VALUES ('{}', '{}', '{}', 'olga')",
         uuid::Uuid::new_v4(),
         db.tenant,
         db.destination
@@ -132,7 +132,7 @@ async fn plg_01_a_server_check_cannot_store_a_proof_without_its_observations() -
     db.run(Role::Worker, &asked).await?;
     let finish = |more: &str| {
         format!(
-            "UPDATE destination_checks SET finished_at = clock_timestamp(), checked = 'as it is', server = '{{}}',
+            "UPDATE server_checks SET finished_at = clock_timestamp(), checked = 'as it is', server = '{{}}',
                     server_fingerprint = 'openssh', {more}"
         )
     };

@@ -52,6 +52,8 @@ async fn measure(db: &SeededDatabase, jobs: u32) -> anyhow::Result<()> {
             1,
             30,
         ),
+        // This is the search `is:failed`.
+        ("jobs/list_jobs", search("'{}', '{}', NULL", "NULL", "'{failed}', '{}'"), 0, 300),
         ("jobs/list_jobs", list("'{}', '{}', '000000007'"), 1, 30),
         ("jobs/list_jobs", list("'{}', '{}', NULL"), 50, 300),
         ("jobs/list_jobs", built("'{}', '{}', NULL", "'revision:0 %'"), 50, 300),

@@ -8,9 +8,9 @@ INSERT INTO export_jobs (id, tenant_id, destination_id, status, version, deliver
                          delivery_authorized_at, publish_intended_at, woken_at)
 SELECT id(n), tenant_id, destinations.id, 'Completed', 1, n, 'shop', system, timeline, id(n), 1, 'host', n, 1, sha256(int4send(n)), now(), now(), now()
 FROM destinations, database_history(), generate_series(1, 4) AS n;
-INSERT INTO row_records (destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline)
+INSERT INTO ledgers (destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline)
 SELECT id, 'rows', '{id}', 'once', false, system, timeline FROM destinations, database_history();
-INSERT INTO row_batches (record_id, kind, job_id, attempt_id, send, built_at, rows_read, rows_taken, is_open)
+INSERT INTO row_batches (ledger_id, kind, job_id, attempt_id, send, built_at, rows_read, rows_taken, is_open)
 VALUES (1, 'file', id(1), id(1), 'once', now(), :rows, :rows, false);
 INSERT INTO row_entries (key, digest, batch_id, position) SELECT id(n), 1, 1, n FROM generate_series(0, :rows - 1) AS n;
 INSERT INTO kept_files (job_id, upload_id, name, is_encrypted, is_fixed, keep, needs_second_person)
@@ -34,7 +34,7 @@ FROM generate_series(0, :rows - 1) AS n WHERE n % 11 <> 0;
 CREATE FUNCTION sums_row_by_row(senders export_jobs[]) RETURNS jsonb LANGUAGE sql SET enable_seqscan = off SET jit = off AS $$
     WITH sender AS MATERIALIZED (
         SELECT answers.*, carried.*, ARRAY(SELECT (part).id FROM parts_of_job(job.id)) AS parts,
-               refused_rows = 0 OR NOT EXISTS (SELECT FROM refused_rows_in_ledger(job.id) WHERE record_id IS NULL) AS knows_rows
+               refused_rows = 0 OR NOT EXISTS (SELECT FROM refused_rows_in_ledger(job.id) WHERE ledger_id IS NULL) AS knows_rows
         FROM unnest(senders) AS job CROSS JOIN rows_in_file_of(job) AS carried LEFT JOIN job_answers AS answers ON job_id = job.id
     ),
     judged AS (

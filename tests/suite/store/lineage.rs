@@ -90,7 +90,7 @@ async fn ops_04_accepting_the_loss_for_one_job_resumes_that_job_and_accepting_it
     let recorded = LossAcceptanceOutcome::Recorded { system, timeline };
     assert_eq!(store::accept_loss(&corrector, words(LossOf::Job(one), false)).await?, recorded);
     assert!(is_claimed(&db, one).await? && !is_claimed(&db, other).await?);
-    assert_eq!(store::accept_loss(&corrector, words(LossOf::All { standing: false }, false)).await?, recorded);
+    assert_eq!(store::accept_loss(&corrector, words(LossOf::All { in_advance: false }, false)).await?, recorded);
     assert!(is_claimed(&db, other).await?);
     assert_eq!(store::database_state(&reader).await?.held_back, HeldBack::default());
     Ok(())
@@ -124,7 +124,7 @@ async fn ops_04_an_acceptance_that_is_not_needed_or_has_no_statement_is_not_reco
     let db = SeededDatabase::new().await?;
     let corrector = db.pool(Role::Corrector).await?;
     let job = db.queued().await?;
-    let all = LossOf::All { standing: false };
+    let all = LossOf::All { in_advance: false };
     assert_eq!(store::accept_loss(&corrector, words(all, true)).await?, LossAcceptanceOutcome::NothingLost);
     assert_eq!(
         store::accept_loss(&corrector, words(LossOf::Job(job), true)).await?,
@@ -137,12 +137,12 @@ async fn ops_04_an_acceptance_that_is_not_needed_or_has_no_statement_is_not_reco
     let silent = LossAcceptance { statement: "  ".to_owned(), ..words(all, true) };
     assert_eq!(store::accept_loss(&corrector, silent).await?, LossAcceptanceOutcome::WordsMissing);
     assert_eq!(db.count("SELECT count(*) FROM accepted_losses").await?, 0);
-    let standing = LossOf::All { standing: true };
+    let in_advance = LossOf::All { in_advance: true };
     assert!(matches!(
-        store::accept_loss(&corrector, words(standing, true)).await?,
+        store::accept_loss(&corrector, words(in_advance, true)).await?,
         LossAcceptanceOutcome::Recorded { .. }
     ));
-    assert!(store::database_state(&db.pool(Role::Reader).await?).await?.standing, "said before a failover");
+    assert!(store::database_state(&db.pool(Role::Reader).await?).await?.in_advance, "said before a failover");
     Ok(())
 }
 
@@ -161,7 +161,7 @@ async fn ops_04_a_takeover_needs_an_acceptance_and_a_missing_fence_is_proof_only
     assert!(!take_over::requeue(&recovery, by(silent), 5).await?.is_written());
     assert!(!store::reconcile(&reconciler, never_fenced()).await?.is_written());
 
-    let all = LossOf::All { standing: false };
+    let all = LossOf::All { in_advance: false };
     assert!(matches!(store::accept_loss(&corrector, words(all, false)).await?, LossAcceptanceOutcome::Recorded { .. }));
     assert!(take_over::requeue(&recovery, by(silent), 5).await?.is_written());
     assert!(!store::reconcile(&reconciler, never_fenced()).await?.is_written(), "a fence may be among what was lost");
@@ -179,8 +179,8 @@ async fn ops_04_an_acceptance_given_in_advance_lets_jobs_continue_after_the_next
     let db = SeededDatabase::new().await?;
     let (corrector, reader) = (db.pool(Role::Corrector).await?, db.pool(Role::Reader).await?);
     let job = db.queued().await?;
-    let standing = words(LossOf::All { standing: true }, true);
-    assert!(matches!(store::accept_loss(&corrector, standing).await?, LossAcceptanceOutcome::Recorded { .. }));
+    let in_advance = words(LossOf::All { in_advance: true }, true);
+    assert!(matches!(store::accept_loss(&corrector, in_advance).await?, LossAcceptanceOutcome::Recorded { .. }));
     forget(&db).await?;
     assert_eq!(store::database_state(&reader).await?.held_back, HeldBack::default());
     assert!(is_claimed(&db, job).await?);
@@ -200,13 +200,13 @@ async fn ops_04_a_fence_that_may_be_lost_stays_in_doubt_until_an_acceptance_name
         anyhow::ensure!(matches!(accepted, LossAcceptanceOutcome::Recorded { .. }), "{accepted:?}");
         Ok(())
     };
-    says(LossOf::All { standing: false }, false).await?;
+    says(LossOf::All { in_advance: false }, false).await?;
     // A broader acceptance does not remove the doubt, neither after the same failover nor after the next one.
     for promoted in [false, true] {
         if promoted {
             forget(&db).await?;
         }
-        says(LossOf::All { standing: true }, true).await?;
+        says(LossOf::All { in_advance: true }, true).await?;
         assert!(!store::reconcile(&reconciler, never_fenced(lost)).await?.is_written(), "promoted again: {promoted}");
         assert_eq!(store::open_attempts(&db.api, TenantId(db.tenant), JobId(lost.job)).await?.len(), 1);
     }

@@ -5,7 +5,7 @@ INSERT INTO destinations (id, tenant_id, tenant_name, name, partner, revision, m
 SELECT id, id, 'tenant-' || n, 'bank', 'bank', 1, jsonb_build_object('filler', repeat('x', 1000)), '{}', 'bank:22',
        '{"rows": {"queries": {}}, "answers": {}, "in_order": {}}'
 FROM added;
-INSERT INTO row_records (destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline)
+INSERT INTO ledgers (destination_id, query, row_key, send, lacks_earlier_files, known_system, known_timeline)
 SELECT id, 'rows', '{id}', 'once', false, system, timeline FROM added, database_history();
 INSERT INTO schedules (destination_id, name, definition, known_system, known_timeline)
 SELECT id, 'daily', '{"cron": "0 0 * * *"}', system, timeline FROM added, database_history();

@@ -59,8 +59,8 @@ async fn a_tenants_home_page_does_not_read_the_other_tenants() -> Result<()> {
     let file = |name| std::fs::read_to_string(format!("{}/../host/store/src/{name}.sql", env!("CARGO_MANIFEST_DIR")));
     let statements = [
         (file("concerns")?, format!("{OWN}, NULL, 50")),
-        (file("owed/list_problems")?, format!("{OWN}, NULL, 50")),
-        (file("owed/due_files")?, format!("{OWN}, NULL, now() - interval '1 day', now(), '{{}}', 100, false")),
+        (file("attention/list_problems")?, format!("{OWN}, NULL, 50")),
+        (file("attention/due_files")?, format!("{OWN}, NULL, now() - interval '1 day', now(), '{{}}', 100, false")),
         (file("destinations/destination_state")?, format!("{OWN}, NULL")),
         (file("destinations/destination_state")?, format!("NULL, {OWN}")),
         (file("destinations/list_tenants")?, OWN.to_owned()),

@@ -75,7 +75,7 @@ async fn ops_04_on_a_promoted_copy_no_job_continues_until_a_person_accepts_the_l
     // A job that is created on the promoted copy waits too.
     assert!(!store::claim(&after.worker, SeededDatabase::claim(after.queued().await?, 1), None).await?.is_written());
 
-    says(&after, LossOf::All { standing: false }, false).await?;
+    says(&after, LossOf::All { in_advance: false }, false).await?;
     assert_eq!(store::database_state(&reader).await?.held_back, HeldBack { queued: 0, owned: 0, unproven: 1 });
     assert!(store::claim(&after.worker, SeededDatabase::claim(queued, 1), None).await?.is_written());
     assert!(take_over::requeue(&recovery, by(silent), 5).await?.is_written());

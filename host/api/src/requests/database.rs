@@ -64,7 +64,7 @@ impl Operation for ShowDatabase {
             environment: store::environment::read(&context.pool).await?,
             system: state.system.to_string(),
             timeline: state.timeline,
-            standing: state.standing,
+            standing: state.in_advance,
             waiting,
             automation: database::automation(&context.pool, &hold, &hold).await?,
             on_hold: hold.installation,
@@ -143,7 +143,7 @@ impl Operation for AcceptLoss {
         };
         let of = match (job, self.all, self.standing) {
             (Some(job), false, false) => LossOf::Job(job),
-            (None, true, standing) => LossOf::All { standing },
+            (None, true, standing) => LossOf::All { in_advance: standing },
             _ => return Err(OperationError::invalid("give either `job` or `all`; `standing` requires `all`")),
         };
         let pool = &context.pool;

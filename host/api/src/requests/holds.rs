@@ -126,19 +126,19 @@ pub(crate) fn giving_up(context: &Context, rows: Option<RowsDecision>) -> Result
 /// have arrived.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct ReleaseTurn {
+pub struct ReleasePosition {
     /// The job's delivery key, id or id prefix.
     pub job: String,
     pub reason: Words,
 }
 
-impl Operation for ReleaseTurn {
+impl Operation for ReleasePosition {
     type Answer = Done<JobRef>;
     const ROUTE: Route = Route::post("job.release", "/jobs/{job}/releases", AccessRole::Operator);
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let job = released(context, &self.job).await?;
-        let Some(serial) = store::order::release_turn(&context.pool, job.id, &context.by()).await? else {
+        let Some(serial) = store::order::release_position(&context.pool, job.id, &context.by()).await? else {
             let text = "This applies only to a job that ended without being delivered and is blocking later jobs.";
             return Err(OperationError::conflict("NotBlocking", Message::new(text).see(Action::Explain(job))));
         };

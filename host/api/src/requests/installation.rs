@@ -5,7 +5,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-use waybill_operations::doctor::acknowledge::{Acknowledging, acknowledge};
+use waybill_operations::doctor::snooze::{Snoozing, snooze};
 use waybill_operations::doctor::{Diagnosis, Examination};
 use waybill_operations::text::words::counted;
 use waybill_rules::access::AccessRole;
@@ -77,7 +77,7 @@ impl Operation for Diagnose {
 /// Snooze the current findings of a doctor check, so that they raise no alerts or notifications.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct AcknowledgeFindings {
+pub struct SnoozeFindings {
     /// The check's name, such as `database_settings`.
     pub check: String,
     /// Only the findings that contain this text.
@@ -93,7 +93,7 @@ pub struct AcknowledgedFindings {
     pub findings: Vec<String>,
 }
 
-impl Operation for AcknowledgeFindings {
+impl Operation for SnoozeFindings {
     type Answer = Done<AcknowledgedFindings>;
     const ROUTE: Route = Route {
         scope: Scope::Installation,
@@ -101,7 +101,7 @@ impl Operation for AcknowledgeFindings {
     };
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let request = Acknowledging {
+        let request = Snoozing {
             check: &self.check,
             matching: self.matching.as_deref(),
             time: self.expires_in_seconds.map(|seconds| Duration::from_secs(seconds.into())),
@@ -109,7 +109,7 @@ impl Operation for AcknowledgeFindings {
             reason: &self.reason.0,
         };
         let diagnoses = Examination::read(&context.pool).await?.diagnoses();
-        let findings = acknowledge(&context.pool, &diagnoses, &request).await?;
+        let findings = snooze(&context.pool, &diagnoses, &request).await?;
         let which = counted(findings.len() as u64, "finding");
         let later = "New findings of this check are still reported.";
         let (outcome, sentence) = match request.time {

@@ -3,6 +3,7 @@
 pub mod access;
 pub mod added_answers;
 pub mod answers;
+pub mod attention;
 pub mod audit;
 pub mod bulk;
 pub mod database;
@@ -17,7 +18,6 @@ pub mod kept_files;
 pub mod notifications;
 pub mod outbox;
 pub mod overview;
-pub mod owed;
 pub mod owed_rows;
 pub mod partners;
 pub mod periods;

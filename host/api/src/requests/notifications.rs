@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_operations::{Message, OperationError};
 use waybill_rules::access::AccessRole;
-use waybill_store::owed::incidents;
+use waybill_store::attention::incidents;
 
 use super::fields::Done;
 use crate::operation::{Context, Operation, Result};

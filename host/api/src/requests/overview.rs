@@ -2,7 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use waybill_operations::owed::{attention, last_days};
+use waybill_operations::attention::{last_days, overview};
 use waybill_operations::text::times;
 use waybill_rules::access::AccessRole;
 use waybill_store::{self as store};
@@ -21,7 +21,7 @@ impl Operation for ListConcerns {
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
         let tenants = context.caller.grants.tenants(AccessRole::Reader);
-        attention::all_concerns(&context.pool, tenants.as_deref(), context.destinations()).await
+        overview::all_concerns(&context.pool, tenants.as_deref(), context.destinations()).await
     }
 }
 
@@ -49,7 +49,7 @@ impl Operation for ShowStatistics {
     const ROUTE: Route = Route::get("job.statistics", "/statistics");
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        let (zone, now) = (times::zone(self.time_zone)?, store::owed::days::present(&context.pool).await?.now);
+        let (zone, now) = (times::zone(self.time_zone)?, store::attention::days::present(&context.pool).await?.now);
         let bounds = match self.period {
             Period::Hour => last_days::clock_bounds(&zone, now, 30, 2),
             Period::Day => last_days::clock_bounds(&zone, now, 24, 60),

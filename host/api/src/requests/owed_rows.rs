@@ -47,7 +47,7 @@ impl Operation for BalanceRows {
         let reach = self.back_seconds.map(|seconds| Duration::from_secs(seconds.into()));
         let mut balanced = rows::balance(&context.pool, &destination, reach, time_for_query(context)).await?;
         balanced.has_keys_in_doubt =
-            waybill_operations::owed::conditions::has_keys_in_doubt(&context.pool, destination.id).await?;
+            waybill_operations::attention::conditions::has_keys_in_doubt(&context.pool, destination.id).await?;
         let names = Names::read(&context.pool, context.tenant, Some(destination.id)).await?;
         let outcome = if balanced.needs_person {
             "RowsOwed"
@@ -56,7 +56,11 @@ impl Operation for BalanceRows {
         } else {
             "Balanced"
         };
-        Ok(Done::new(outcome, balanced.in_words(&names.destination_of(context.tenant, destination.id)), balanced))
+        Ok(Done::new(
+            outcome,
+            balanced.in_words(&names.destination_of(TenantId(context.tenant), DestinationId(destination.id))),
+            balanced,
+        ))
     }
 }
 

@@ -176,24 +176,24 @@ impl Operation for ReplaceUnsent {
 /// Show a destination's automatic retry setting.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct ShowStandingOrder {
+pub struct ShowAutomaticRetry {
     /// The destination's name or id.
     pub destination: String,
 }
 
-impl Operation for ShowStandingOrder {
-    type Answer = Done<OrderInForce>;
+impl Operation for ShowAutomaticRetry {
+    type Answer = Done<ActiveAutomaticRetry>;
     const ROUTE: Route = Route::get("destination.show_standing_order", "/destinations/{destination}/standing-order");
 
     async fn run(self, context: &Context) -> Result<Self::Answer> {
-        order_in_force(context, &self.destination, None).await
+        active_automatic_retry(context, &self.destination, None).await
     }
 }
 
 /// Automatically retry, in your name, future jobs that fail before anything is sent.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct GiveStandingOrder {
+pub struct SetAutomaticRetry {
     /// The destination's name or id.
     pub destination: String,
     /// The maximum number of retries per delivery; 0 turns automatic retries off.
@@ -202,8 +202,8 @@ pub struct GiveStandingOrder {
     pub reason: Words,
 }
 
-impl Operation for GiveStandingOrder {
-    type Answer = Done<OrderInForce>;
+impl Operation for SetAutomaticRetry {
+    type Answer = Done<ActiveAutomaticRetry>;
     const ROUTE: Route = Route {
         method: "PUT",
         ..Route::post(
@@ -217,27 +217,28 @@ impl Operation for GiveStandingOrder {
         if self.times > 10 {
             return Err(OperationError::invalid("times must be from 0 to 10"));
         }
-        let order = store::StandingOrder { times: self.times.into(), reason: self.reason.0, by: context.by() };
-        order_in_force(context, &self.destination, Some(&order)).await
+        let order = store::AutomaticRetry { times: self.times.into(), reason: self.reason.0, by: context.by() };
+        active_automatic_retry(context, &self.destination, Some(&order)).await
     }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
-pub struct OrderInForce {
+pub struct ActiveAutomaticRetry {
     pub id: Option<i64>,
-    pub order: Option<store::StandingOrder>,
+    pub order: Option<store::AutomaticRetry>,
 }
 
-async fn order_in_force(
+async fn active_automatic_retry(
     context: &Context,
     destination: &str,
-    new: Option<&store::StandingOrder>,
-) -> Result<Done<OrderInForce>> {
-    let Some((id, order)) = destinations::standing_order(&context.pool, context.tenant, destination, new).await? else {
+    new: Option<&store::AutomaticRetry>,
+) -> Result<Done<ActiveAutomaticRetry>> {
+    let Some((id, order)) = destinations::automatic_retry(&context.pool, context.tenant, destination, new).await?
+    else {
         return Ok(Done::new(
             "NoOrder",
             "failed jobs are not retried automatically.",
-            OrderInForce { id: None, order: None },
+            ActiveAutomaticRetry { id: None, order: None },
         ));
     };
     let times = words::counted(order.times.unsigned_abs(), "time");
@@ -255,7 +256,7 @@ async fn order_in_force(
             ),
         )
     } else {
-        ("InForce", sentence)
+        ("ActiveVersion", sentence)
     };
-    Ok(Done::new(outcome, sentence, OrderInForce { id: Some(id), order: Some(order) }))
+    Ok(Done::new(outcome, sentence, ActiveAutomaticRetry { id: Some(id), order: Some(order) }))
 }

@@ -181,7 +181,7 @@ impl Operation for SkipRows {
 
     async fn for_worker(self, context: &Context) -> Result<Self> {
         let destination = destinations::existing(&context.pool, context.tenant, &self.destination).await?;
-        let record = rows::record_in_force(
+        let record = rows::active_ledger(
             &context.pool,
             TenantId(context.tenant),
             DestinationId(destination),
@@ -216,7 +216,7 @@ pub(crate) fn finish_skip(context: &Context, input: Value, answer: Value) -> Box
         let mut done: Done<SkippedRows> = serde_json::from_value(answer)?;
         let skipped = &mut done.about;
         if let Some(file) = input.get("key_file").and_then(Value::as_str) {
-            let record = rows::record_in_force(
+            let record = rows::active_ledger(
                 &context.pool,
                 TenantId(context.tenant),
                 DestinationId(skipped.destination),

@@ -4,22 +4,22 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use uuid::Uuid;
+use waybill_operations::attention::dismiss::OneDismissal;
 use waybill_operations::explain::{Reach, Record};
 use waybill_operations::jobs::give_up;
-use waybill_operations::owed::dismiss::OneDismissal;
 use waybill_operations::rows::Selection;
 use waybill_operations::text::ids;
 use waybill_operations::{JobRef, Message, OperationError, Refusal, RefusalKind, jobs, rows};
 use waybill_rules::access::AccessRole;
 use waybill_rules::verbs::{self, Delivery, Effect, Plan, Rows, RowsDecision, Step};
-use waybill_store::owed::problems;
+use waybill_store::attention::problems;
 
 use super::execution::{self, Execution, Fields, Performed, answer, audited, take};
 use crate::authorize::require_role;
 use crate::operation::{Context, Operation, Result};
+use crate::requests::attention::DismissJobs;
 use crate::requests::fields::{Done, Words};
-use crate::requests::holds::{self, GiveUpJob, ReleaseTurn, giving_up};
-use crate::requests::owed::DismissJobs;
+use crate::requests::holds::{self, GiveUpJob, ReleasePosition, giving_up};
 use crate::requests::rows::MOST_BODY_BYTES;
 use crate::route::Route;
 
@@ -180,7 +180,7 @@ impl GiveUp {
         if dry_run {
             return answer("DryRun", "", json!({ "job": job }));
         } else if step.effect == Effect::LetOthersPass {
-            return take(context, ReleaseTurn { job, reason }).await;
+            return take(context, ReleasePosition { job, reason }).await;
         }
         let mut done = take(context, DismissJobs { jobs: vec![job], destination: None, reason, dry_run }).await?;
         let [one]: [OneDismissal; 1] = serde_json::from_value(done.about.remove("answers").unwrap_or_default())?;

@@ -11,8 +11,8 @@ use super::execution::{self, Execution, Fields, answer};
 use super::give_up::GiveUp;
 use crate::authorize::require_role;
 use crate::operation::{Context, Operation, Result};
+use crate::requests::attention::DismissJobs;
 use crate::requests::fields::Done;
-use crate::requests::owed::DismissJobs;
 
 const LIMITS: &str = "Single rows can be given up only while they are refused, invalid or otherwise owed by this \
     delivery, and in no file that can still be sent.";

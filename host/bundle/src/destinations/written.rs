@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use uuid::Uuid;
-use waybill_remote::{SecretRef, SettingFault, WrittenSecret};
+use waybill_remote::{SecretRef, SettingError, WrittenSecret};
 use waybill_rules::calendar::DestinationCalendar;
 use waybill_rules::environment::Environment;
 use waybill_rules::expected::ExpectedFiles;
@@ -124,7 +124,7 @@ impl Position<'_> {
     }
 
     /// Adds the line of its key to an error.
-    pub(crate) fn locate(&self, SettingFault { key, what }: SettingFault) -> DocumentError {
+    pub(crate) fn locate(&self, SettingError { key, what }: SettingError) -> DocumentError {
         self.fault(&key.split('.').filter(|part| !part.is_empty()).collect::<Vec<_>>(), what)
     }
 

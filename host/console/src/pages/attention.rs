@@ -3,13 +3,13 @@
 use maud::{Html, html};
 use serde_json::json;
 use uuid::Uuid;
-use waybill_api::requests::installation::{AcknowledgeFindings, ListHosts};
-use waybill_api::requests::owed::ListAdvice;
+use waybill_api::requests::attention::ListAdvice;
+use waybill_api::requests::installation::{ListHosts, SnoozeFindings};
 use waybill_api::verbs::Resume;
+use waybill_operations::attention::inbox::{self, About, Item};
+use waybill_operations::attention::overview::Attention;
 use waybill_operations::explain::JobAdvice;
 use waybill_operations::explain::Mention;
-use waybill_operations::owed::attention::Attention;
-use waybill_operations::owed::inbox::{self, About, Item};
 use waybill_rules::attention::AttentionKind;
 use waybill_store::health::Concern;
 
@@ -73,7 +73,7 @@ fn form_without_job(about: About<'_>) -> Option<Form> {
                 .means("Fix the cause first. Waiting jobs are retried as soon as you resume."),
         ),
         About::Check(check) if page_of_check(check).is_none() => Some(
-            Form::new::<AcknowledgeFindings>("Snooze", json!({ "check": check }))
+            Form::new::<SnoozeFindings>("Snooze", json!({ "check": check }))
                 .means("Silence alerts and notifications for the current findings. New findings are still reported.")
                 .with(html! { label { "For" select name="expires_in_seconds" {
                     @for (days, words) in [(1, "a day"), (7, "a week"), (30, "30 days")] { option value=(days * 86_400) { (words) } }
@@ -136,7 +136,7 @@ fn tab_of(kind: &AttentionKind) -> &'static str {
         AttentionKind::ScheduleStuck => "schedule",
         AttentionKind::AnswersNotFetched | AttentionKind::OtherFilesTaken | AttentionKind::AnswerOverdue => "answers",
         AttentionKind::SerialHeld
-        | AttentionKind::StandingOrderHeld
+        | AttentionKind::AutomaticRetryPaused
         | AttentionKind::NeedsAttention
         | AttentionKind::QueryFails => "setup",
         AttentionKind::SourceBehind

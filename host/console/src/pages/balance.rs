@@ -4,7 +4,7 @@
 use maud::{Html, html};
 use waybill_operations::text::row_words;
 use waybill_operations::text::words::counted;
-use waybill_store::rows::owed::{BalanceFigures, RecordSummary, RowStanding};
+use waybill_store::rows::owed::{BalanceFigures, LedgerSummary, RowStanding};
 
 use crate::visit::Visit;
 use crate::widgets::chart::stacked;
@@ -13,7 +13,7 @@ use crate::widgets::text::{number, prose, recent};
 /// A query has a bar for each set of its parameters. Further bars are folded away.
 const SHOWN_AT_FIRST: usize = 3;
 
-pub(super) fn picture(visit: &Visit<'_>, record: &RecordSummary) -> Html {
+pub(super) fn picture(visit: &Visit<'_>, record: &LedgerSummary) -> Html {
     let all = &record.balance_figures;
     let (first, more) = all.split_at(all.len().min(SHOWN_AT_FIRST));
     let refused = (record.refused > 0).then_some(("refused by the partner", record.refused));

@@ -2,7 +2,7 @@
 
 use maud::{Html, html};
 use serde_json::json;
-use waybill_api::requests::installation::AcknowledgeFindings;
+use waybill_api::requests::installation::SnoozeFindings;
 use waybill_api::requests::notifications::TestChannel;
 use waybill_operations::doctor::Diagnosis;
 use waybill_operations::explain::Mention;
@@ -22,7 +22,7 @@ pub(super) fn findings(visit: &Visit<'_>, checks: &[Diagnosis]) -> Html {
     anywhere.span_tenants();
     let name = |check: &Diagnosis| check.check.code().replace('_', " ");
     let body = html! {
-        @if checks.iter().all(|check| check.findings.is_empty() && check.acknowledged.is_empty()) { p.note.good { "All checks pass." } }
+        @if checks.iter().all(|check| check.findings.is_empty() && check.snoozed.is_empty()) { p.note.good { "All checks pass." } }
         ul.rows.needs {
             @for check in checks.iter().filter(|check| !check.findings.is_empty()) { li {
                 span.badge.(if check.serious { "bad" } else { "idle" }) { (name(check)) }
@@ -34,15 +34,15 @@ pub(super) fn findings(visit: &Visit<'_>, checks: &[Diagnosis]) -> Html {
                     @if check.findings.len() > MOST_FINDINGS { p { "There are more." } }
                     @if check.check.can_be_snoozed() { small { (prose(visit, &check.advice)) } }
                 }
-                @if check.check.can_be_snoozed() { (acknowledge(check).button(visit)) }
+                @if check.check.can_be_snoozed() { (snooze(check).button(visit)) }
                 @else { a.button href=(visit.link("/", &[])) { "Open Today" } }
             } }
-            @for check in checks.iter().filter(|check| !check.acknowledged.is_empty()) { li {
+            @for check in checks.iter().filter(|check| !check.snoozed.is_empty()) { li {
                 span.badge.idle { (name(check)) }
-                div { @for one in &check.acknowledged {
+                div { @for one in &check.snoozed {
                     p { (prose(&anywhere, &one.finding)) } small { (one.by) @if let Some(end) = one.end() { " snoozed this until " (time(visit, end)) } @else { " accepted this permanently" } ": " (one.reason) }
                 } }
-                (Form::new::<AcknowledgeFindings>("End snooze", json!({ "check": check.check, "expires_in_seconds": 0 }))
+                (Form::new::<SnoozeFindings>("End snooze", json!({ "check": check.check, "expires_in_seconds": 0 }))
                     .means("These findings will raise alerts again.").reason().button(visit))
             } }
         }
@@ -50,9 +50,9 @@ pub(super) fn findings(visit: &Visit<'_>, checks: &[Diagnosis]) -> Html {
     card("Health", &body)
 }
 
-fn acknowledge(check: &Diagnosis) -> Form {
+fn snooze(check: &Diagnosis) -> Form {
     let times = [("4 hours", 4), ("a day", 24), ("a week", 7 * 24), ("30 days", 30 * 24), ("a year", 365 * 24)];
-    Form::new::<AcknowledgeFindings>("Snooze", json!({ "check": check.check }))
+    Form::new::<SnoozeFindings>("Snooze", json!({ "check": check.check }))
         .means("Silence alerts and notifications for the current findings. New findings are still reported.")
         .with(html! { label { "For" select name="expires_in_seconds" { @for (name, hours) in times { option value=(hours * 3600) selected[hours == 24] { (name) } } (permanently(&check.check)) } } })
         .reason()

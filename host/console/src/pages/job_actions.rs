@@ -235,7 +235,7 @@ fn is_approver(visit: &Visit<'_>) -> bool {
 }
 
 const fn gives_up(action: &Action) -> bool {
-    matches!(action, Action::GiveUp { .. } | Action::Dismiss(_) | Action::ReleaseTurn { .. })
+    matches!(action, Action::GiveUp { .. } | Action::Dismiss(_) | Action::ReleasePosition { .. })
 }
 
 fn decision(form: Form) -> Form {
@@ -277,7 +277,7 @@ fn form(page: &Offer<'_>, action: &Action, is_held: bool) -> Option<Form> {
         Action::Dismiss(job) => dismiss(job.id),
         Action::Approve { job, checksum: None, .. } => Form::new::<holds::ApproveJob>("Approve", json!({ "job": job.id })).reason(),
         Action::Approve { job, checksum: Some(ref checksum), by_second_person } => kept_files::approval(page.visit, shown, job.id, checksum, by_second_person),
-        Action::ReleaseTurn { job, is_unknown } => Form::new::<GiveUp>(GIVE_UP, json!({ "job": job.id, "anyway": is_unknown })).needing(AccessRole::Operator).reason(),
+        Action::ReleasePosition { job, is_unknown } => Form::new::<GiveUp>(GIVE_UP, json!({ "job": job.id, "anyway": is_unknown })).needing(AccessRole::Operator).reason(),
         Action::GiveUp { job, .. } if shown.awaits_approval && is_approver(page.visit) => Form::new::<GiveUp>("Refuse", json!({ "job": job.id }))
             .means("The file is not sent. Your name and reason go to the operators, and to whoever approves the next version.").reason(),
         Action::GiveUp { job, ref choices, .. } => super::rows::give_up(job.id, choices),

@@ -1,10 +1,10 @@
 //! The line of steps on a job's page: built, approved, delivered, accepted. It has only the steps that apply.
 
 use maud::{Html, html};
+use waybill_operations::attention::states::Tone;
 use waybill_operations::destinations::destination_profile::DestinationProfile;
 use waybill_operations::explain::{DeliveryState, Story};
 use waybill_operations::jobs::JobSummary;
-use waybill_operations::owed::states::Tone;
 use waybill_rules::answers::AnswerResult;
 use waybill_store::Timestamp;
 

@@ -8,11 +8,11 @@ use waybill_api::requests::fields::Words;
 use waybill_api::requests::job_reads::ListJobs;
 use waybill_api::verbs::GiveUp;
 use waybill_operations::OperationError;
+use waybill_operations::attention::states::{Badge, detail_of_job};
 use waybill_operations::destinations::DestinationSummary;
 use waybill_operations::explain::Mention;
 use waybill_operations::explain::PartnerAnswer;
 use waybill_operations::jobs::{JobSummary, search};
-use waybill_operations::owed::states::{Badge, detail_of_job};
 use waybill_operations::text::words::bounded;
 
 use super::row_list::{self, Found};

@@ -3,15 +3,15 @@
 
 use maud::{Html, html};
 use serde_json::json;
+use waybill_api::requests::attention::{ShowAttention, ShowLastDays};
 use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::fields::Limit;
 use waybill_api::requests::job_reads::ListJobs;
-use waybill_api::requests::owed::{ShowAttention, ShowLastDays};
 use waybill_api::requests::owed_rows::BalanceRows;
 use waybill_api::requests::schedules::{ListSchedules, ScheduleSummary};
+use waybill_operations::attention::last_days::LastDays;
 use waybill_operations::destinations::RETIRED;
 use waybill_operations::destinations::destination_profile::DestinationProfile;
-use waybill_operations::owed::last_days::LastDays;
 use waybill_operations::text::words::sentence;
 use waybill_rules::attention::AttentionKind;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use maud::{Html, html};
 use serde_json::json;
 use waybill_api::requests::partners::ShowSetup;
-use waybill_api::requests::replacements::{GiveStandingOrder, ShowStandingOrder};
+use waybill_api::requests::replacements::{SetAutomaticRetry, ShowAutomaticRetry};
 use waybill_api::requests::serial::{SerialCounter, ShowSerial, StateSerial};
 use waybill_operations::destinations::destination_profile::DestinationProfile;
 use waybill_operations::partners::{DestinationSetup, KeyFacts, KeyPurpose};
@@ -28,7 +28,7 @@ pub(super) async fn tab(visit: &Visit<'_>, profile: &DestinationProfile) -> Resu
     } else {
         None
     };
-    let order = visit.ask(ShowStandingOrder { destination: id.clone() }).await?;
+    let order = visit.ask(ShowAutomaticRetry { destination: id.clone() }).await?;
     let setup = tokio::time::timeout(SETUP_WITHIN, visit.ask(ShowSetup { destination: id.clone() })).await;
     let late =
         |_| Err(OperationError::try_again("NoWorker", Message::new("no host with the role worker has answered")));
@@ -47,7 +47,7 @@ pub(super) async fn tab(visit: &Visit<'_>, profile: &DestinationProfile) -> Resu
                 @if let Some(given) = &order.about.order { (card("Automatic retry", &html! {
                     p { (sentence(&order.sentence)) }
                     @if order.outcome == "Held" {
-                        (Form::new::<GiveStandingOrder>("Turn on again", json!({ "destination": id, "times": given.times }))
+                        (Form::new::<SetAutomaticRetry>("Turn on again", json!({ "destination": id, "times": given.times }))
                             .means("Jobs that fail from now on are retried automatically, in your name.").reason().button(visit))
                     }
                 })) }

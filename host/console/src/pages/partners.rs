@@ -4,14 +4,14 @@ use std::collections::{HashMap, HashSet};
 
 use maud::{Html, html};
 use uuid::Uuid;
+use waybill_api::requests::attention::{ShowAttention, ShowLastDays};
 use waybill_api::requests::destinations::ListDestinations;
 use waybill_api::requests::installation::ListHosts;
-use waybill_api::requests::owed::{ShowAttention, ShowLastDays};
 use waybill_api::requests::partners::ListPartners;
 use waybill_operations::OperationError;
+use waybill_operations::attention::inbox::{About, Item};
+use waybill_operations::attention::last_days::LastDays;
 use waybill_operations::destinations::{DestinationSummary, RETIRED};
-use waybill_operations::owed::inbox::{About, Item};
-use waybill_operations::owed::last_days::LastDays;
 use waybill_operations::partners::PartnerSummary;
 use waybill_operations::text::words::counted;
 use waybill_rules::attention::AttentionKind;

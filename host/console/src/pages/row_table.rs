@@ -3,7 +3,7 @@
 use maud::{Html, html};
 use serde_json::{Value, json};
 use uuid::Uuid;
-use waybill_api::requests::owed::DismissJobs;
+use waybill_api::requests::attention::DismissJobs;
 use waybill_api::requests::row_lists::ReadRowValues;
 use waybill_api::verbs::{GiveUp, Retry};
 use waybill_operations::Refusal;

@@ -2,11 +2,11 @@
 
 use maud::html;
 use uuid::Uuid;
+use waybill_api::requests::attention::ShowAttention;
 use waybill_api::requests::destinations::ListDestinations;
 use waybill_api::requests::fields::Limit;
 use waybill_api::requests::job_reads::ListJobs;
-use waybill_api::requests::owed::ShowAttention;
-use waybill_operations::owed::states::Badge;
+use waybill_operations::attention::states::Badge;
 
 use super::{attention, partners};
 use crate::layout::Page;

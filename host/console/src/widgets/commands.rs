@@ -30,6 +30,7 @@ const COUNTERPARTS: &[(&str, &str, Counterpart)] = &[
     ("waybill answer fetch", "", Control("Fetch now")),
     ("waybill answer list", "", Page("/partners", "the partner's Answers tab")),
     ("waybill answer show", "", Page("/partners", "the answer's page")),
+    ("waybill answer tie", "", Control("Match to a job")),
     ("waybill audit", "", Page("/audit", "the audit log")),
     ("waybill database accept", "", DATABASE),
     ("waybill database recover", "", Page("/system/database", "the recovery")),

@@ -2,8 +2,8 @@
 
 use maud::{Html, html};
 use uuid::Uuid;
-use waybill_operations::owed::last_days::LastDays;
-use waybill_operations::owed::states::{Badge, Tone, Verdict, tone_of_day};
+use waybill_operations::attention::last_days::LastDays;
+use waybill_operations::attention::states::{Badge, Tone, Verdict, tone_of_day};
 use waybill_operations::text::titles;
 use waybill_store::Timestamp;
 

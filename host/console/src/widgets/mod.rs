@@ -9,8 +9,8 @@ pub mod table;
 pub mod text;
 
 use maud::{Html, html};
+use waybill_operations::attention::states::Badge;
 use waybill_operations::destinations::{DISABLED, status_word};
-use waybill_operations::owed::states::Badge;
 use waybill_operations::text::words::sentence;
 use waybill_remote::{Finding, FindingStatus};
 

@@ -132,7 +132,7 @@ pub fn place_of(visit: &Visit<'_>, action: &Action) -> (String, &'static str) {
         | Action::GiveUp { job, .. }
         | Action::ReleaseRows { job, .. }
         | Action::Approve { job, .. }
-        | Action::ReleaseTurn { job, .. }
+        | Action::ReleasePosition { job, .. }
         | Action::Adopt(job)
         | Action::Retry(job)
         | Action::Resend(job)

@@ -88,7 +88,8 @@ pub enum Action {
         by_second_person: bool,
     },
     /// Unblocks the jobs that wait behind this one in the delivery order.
-    ReleaseTurn {
+    #[serde(rename = "release_turn")]
+    ReleasePosition {
         #[serde(flatten)]
         job: JobRef,
         /// The outcome is unknown, and stays so.
@@ -257,7 +258,7 @@ impl Action {
             | Self::ReleaseRows { .. }
             | Self::Approve { .. }
             | Self::ConfirmLedger { .. }
-            | Self::ReleaseTurn { .. }
+            | Self::ReleasePosition { .. }
             | Self::Adopt(_)
             | Self::Retry(_)
             | Self::Resend(_)

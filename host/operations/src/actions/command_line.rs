@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use uuid::Uuid;
+use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::verbs::RowsDecision;
 
 use crate::actions::action::{Action, Input, JobRef, Outcome};
@@ -60,7 +61,7 @@ fn known_part(action: &Action, names: &Names) -> String {
         None => format!("job {verb} {}", job.id),
     };
     let at = |verb: &str, destination: &Uuid, tenant: &Uuid| {
-        format!("{verb} {}", names.destination_of(*tenant, *destination))
+        format!("{verb} {}", names.destination_of(TenantId(*tenant), DestinationId(*destination)))
     };
     let named = |attempt: &Option<Uuid>| attempt.map_or_else(String::new, |id| format!(" --attempt {id}"));
     let outcome = |outcome: &Outcome| match outcome {
@@ -75,8 +76,8 @@ fn known_part(action: &Action, names: &Names) -> String {
         Action::Approve { job, checksum: Some(checksum), .. } => {
             format!("{} --checksum {checksum}", on("approve", job))
         }
-        Action::ReleaseTurn { job, is_unknown: true } => on("give-up", job) + " --anyway",
-        Action::Dismiss(job) | Action::ReleaseTurn { job, .. } | Action::GiveUp { job, .. } => on("give-up", job),
+        Action::ReleasePosition { job, is_unknown: true } => on("give-up", job) + " --anyway",
+        Action::Dismiss(job) | Action::ReleasePosition { job, .. } | Action::GiveUp { job, .. } => on("give-up", job),
         Action::Retry(job) | Action::ReleaseRows { job, .. } | Action::ReleaseRefusedRows { job, .. } => {
             on("retry", job)
         }

@@ -28,7 +28,7 @@ pub fn request(action: &Action) -> String {
         Action::Look(job) => on("POST", job, "/looks"),
         Action::Dismiss(job) => format!("POST /v1/dismissals?tenant={}", job.tenant),
         Action::Approve { job, .. } => on("POST", job, "/approvals"),
-        Action::ReleaseTurn { job, .. } => on("POST", job, "/releases"),
+        Action::ReleasePosition { job, .. } => on("POST", job, "/releases"),
         Action::GiveUp { job, .. } => on("POST", job, "/give-up"),
         Action::RunNow { tenant, destination } => format!("POST /v1/destinations/{destination}/runs?tenant={tenant}"),
         Action::ListOwedRows { tenant, destination } => {
@@ -95,10 +95,10 @@ pub fn verb_request(action: &Action) -> Option<VerbRequest> {
         Action::Correct { job, attempt, to, is_refused } => {
             (on(job, "settle"), json!({ "outcome": to, "attempt": attempt, "anyway": !is_refused }))
         }
-        Action::GiveUp { job, .. } | Action::Dismiss(job) | Action::ReleaseTurn { job, is_unknown: false } => {
+        Action::GiveUp { job, .. } | Action::Dismiss(job) | Action::ReleasePosition { job, is_unknown: false } => {
             (on(job, "give-up"), json!({}))
         }
-        Action::ReleaseTurn { job, .. } => (on(job, "give-up"), json!({ "anyway": true })),
+        Action::ReleasePosition { job, .. } => (on(job, "give-up"), json!({ "anyway": true })),
         Action::ConfirmLedger { tenant, destination } => {
             (resume(tenant, destination), json!({ "rows_complete": true }))
         }

@@ -1,10 +1,6 @@
 //! Sentences that refer to actions and inputs, which each front end shows in its own way.
 
-use waybill_store::{Pool, StoreError};
-
 use crate::actions::action::{Action, Input};
-use crate::actions::command_line::command_with;
-use crate::actions::names::Names;
 
 /// Text with references in it.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -57,19 +53,6 @@ impl Message {
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         other.0.into_iter().fold(self, Self::with)
-    }
-
-    /// Reads the names of the tenants and destinations that its commands refer to.
-    pub async fn add_names(&mut self, pool: &Pool) -> Result<(), StoreError> {
-        for segment in &mut self.0 {
-            if let Segment::Action(action) = segment
-                && let Some((tenant, destination)) = action.place()
-            {
-                let command = command_with(action, &Names::read(pool, tenant, destination).await?);
-                *segment = Segment::NamedAction(action.clone(), command);
-            }
-        }
-        Ok(())
     }
 
     fn with(mut self, segment: Segment) -> Self {

@@ -4,4 +4,5 @@ pub(crate) mod action;
 pub mod command_line;
 pub mod http;
 pub(crate) mod message;
+mod name_lookup;
 pub mod names;

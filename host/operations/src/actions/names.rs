@@ -1,10 +1,7 @@
 //! The names that a suggested command uses in place of ids. An id stays wherever a name would be ambiguous.
 
 use uuid::Uuid;
-use waybill_store::{Pool, StoreError};
-
-use crate::tenants;
-use crate::text::ids;
+use waybill_rules::ids::{DestinationId, TenantId};
 
 /// The default has no names, so commands have ids, which are correct for every caller.
 #[derive(Debug, Clone, Default)]
@@ -25,15 +22,9 @@ impl Names {
             Some(name) => word(name).map(|name| format!(" --tenant {name}")),
             None => Some(String::new()),
         };
-        let destination = destination.filter(|(_, name)| ids::whole(name).is_none());
+        let destination = destination.filter(|(_, name)| Uuid::try_parse(name).is_err());
         let destination = destination.and_then(|(id, name)| Some((id, word(name)?)));
         Self { tenant_option, destination, ..Self::default() }
-    }
-
-    pub async fn read(pool: &Pool, tenant: Uuid, destination: Option<Uuid>) -> Result<Self, StoreError> {
-        let found = waybill_store::destinations_among(pool, Some(&[tenant]), Some(destination.as_slice())).await?;
-        let tenant = tenants::name_in_commands(pool, tenant).await?;
-        Ok(Self::new(tenant.as_deref(), found.first().map(|one| (one.id, one.name.as_str()))))
     }
 
     /// It is empty, or begins with a blank.
@@ -47,7 +38,7 @@ impl Names {
     }
 
     /// The destination, followed by the option that names its tenant.
-    pub fn destination_of(&self, tenant: Uuid, id: Uuid) -> String {
+    pub fn destination_of(&self, TenantId(tenant): TenantId, DestinationId(id): DestinationId) -> String {
         self.destination(id) + &self.tenant_option(tenant)
     }
 

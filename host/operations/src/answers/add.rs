@@ -110,7 +110,7 @@ impl AnswerAddition<'_> {
             return Err(refusal("NoRowsOnRecord", why));
         };
         let record =
-            rows::record_in_force(self.pool, TenantId(job.tenant), DestinationId(destination), Some(&query)).await?;
+            rows::active_ledger(self.pool, TenantId(job.tenant), DestinationId(destination), Some(&query)).await?;
         let named = rows::named_rows(self.pool, &record, stated.refused, stated.key_file).await?;
         Ok(named.into_iter().map(|(words, digest)| RefusedRow { digest, words }).collect())
     }

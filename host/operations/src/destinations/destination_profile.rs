@@ -14,7 +14,7 @@ use waybill_rules::keeping::KeepingRules;
 use waybill_rules::policy::DestinationRules;
 use waybill_rules::rows::{KeyedQuery, RowRules, RowsWait};
 use waybill_rules::zone::Zone;
-use waybill_store::rows::owed::RecordSummary;
+use waybill_store::rows::owed::LedgerSummary;
 use waybill_store::{self as store, Pool};
 
 use crate::answers::AnswerFolder;
@@ -74,7 +74,7 @@ pub struct DestinationProfile {
     /// Why its jobs wait until a person confirms its ledger.
     pub rows_wait: Option<RowsWait>,
     #[serde(default)]
-    pub record_of_rows: RecordSummary,
+    pub record_of_rows: LedgerSummary,
     /// Where the partner's answers are fetched. Null unless a reader reads them.
     pub answers: Option<AnswerFolder>,
 }
@@ -199,12 +199,12 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
     let keyed_queries = RowRules::from_stored(&terms.rules)?.queries;
     let takes_files = rules.takes_files();
     Ok(DestinationProfile {
-        rows_wait: if keyed_queries.is_empty() { None } else { store::rows::records::wait_of(pool, id).await? },
+        rows_wait: if keyed_queries.is_empty() { None } else { store::rows::ledgers::wait_of(pool, id).await? },
         record_of_rows: if keyed_queries.is_empty() {
-            RecordSummary::default()
+            LedgerSummary::default()
         } else {
             let change = crate::rows::ledger_change::describe(pool, id).await?;
-            RecordSummary { change, ..store::rows::owed::summary(pool, id).await? }
+            LedgerSummary { change, ..store::rows::owed::summary(pool, id).await? }
         },
         keyed_queries,
         answers: AnswerFolder::read(pool, id, &terms.rules).await?,
@@ -235,7 +235,7 @@ pub async fn read(pool: &Pool, tenant: Uuid, typed: &str) -> Result<DestinationP
         keeping: Keeping::of(&terms.rules)?,
         withholds_rows: RowRules::from_stored(&terms.rules)?.withholds(),
         numbered: rules.serial.is_some(),
-        expected: store::owed::expected_files::of_destination(pool, id).await?.map(|expected| {
+        expected: store::attention::expected_files::of_destination(pool, id).await?.map(|expected| {
             let days_off =
                 expected.times().rule_for_days_off().map_or_default(|rule| format!(" ({})", rule.in_words()));
             let (cron, zone) = (expected.cron, expected.time_zone.unwrap_or_default());

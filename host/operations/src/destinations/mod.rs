@@ -167,7 +167,7 @@ pub async fn enable(pool: &Pool, tenant: Uuid, request: &SwitchRequest) -> Resul
     let (destination, absent) = (switch.destination, || not_found(tenant, &request.destination));
     let about = |error: OperationError| error.with("destination", destination.to_string());
     let agreement =
-        store::agreement_in_force(pool, TenantId(tenant), DestinationId(destination)).await?.ok_or_else(absent)?;
+        store::active_agreement(pool, TenantId(tenant), DestinationId(destination)).await?.ok_or_else(absent)?;
     let check = server_check::agreeing_check(pool, TenantId(tenant), DestinationId(destination), &agreement)
         .await
         .map_err(about)?;
@@ -246,7 +246,7 @@ pub(crate) async fn accepted_keys(
     tenant: TenantId,
     destination: DestinationId,
 ) -> Result<Option<KeyPattern>, OperationError> {
-    let Some(agreement) = store::agreement_in_force(pool, tenant, destination).await? else { return Ok(None) };
+    let Some(agreement) = store::active_agreement(pool, tenant, destination).await? else { return Ok(None) };
     let key = agreement.manifest.pointer("/names/key").cloned().unwrap_or_default();
     Ok(serde_json::from_value(key)?)
 }
@@ -305,15 +305,15 @@ pub async fn existing(pool: &Pool, tenant: Uuid, typed: &str) -> Result<Uuid, Op
 
 /// Records the `new` setting for automatic retries (a "standing order"), if there is one. Returns the active setting
 /// and its number.
-pub async fn standing_order(
+pub async fn automatic_retry(
     pool: &Pool,
     tenant: Uuid,
     typed: &str,
-    new: Option<&store::StandingOrder>,
-) -> Result<Option<(i64, store::StandingOrder)>, OperationError> {
+    new: Option<&store::AutomaticRetry>,
+) -> Result<Option<(i64, store::AutomaticRetry)>, OperationError> {
     let destination = existing(pool, tenant, typed).await?;
     if let Some(order) = new {
-        store::give_standing_order(pool, TenantId(tenant), DestinationId(destination), order).await?;
+        store::set_automatic_retry(pool, TenantId(tenant), DestinationId(destination), order).await?;
     }
-    Ok(store::standing_order(pool, destination).await?)
+    Ok(store::automatic_retry(pool, destination).await?)
 }

@@ -11,12 +11,7 @@ use crate::error::OperationError;
 use crate::text::words::{at, counted};
 
 /// A line for each kind of thing that is unfinished, with what to do about it.
-pub fn in_words(
-    owed: &StillOwed,
-    TenantId(tenant): TenantId,
-    DestinationId(destination): DestinationId,
-    names: &Names,
-) -> String {
+pub fn in_words(owed: &StillOwed, tenant: TenantId, destination: DestinationId, names: &Names) -> String {
     let own = names.destination_of(tenant, destination);
     let at_it = format!("--destination {own}");
     let kinds = [

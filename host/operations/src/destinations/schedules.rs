@@ -48,10 +48,10 @@ pub fn by_destination(all: &[ScheduleState]) -> impl Iterator<Item = &[ScheduleS
 
 /// Warnings about likely mistakes in the active schedules of one destination.
 pub fn warnings(of_destination: &[ScheduleState]) -> Vec<Warning> {
-    let in_force: Vec<Schedule> =
+    let active: Vec<Schedule> =
         of_destination.iter().filter(|state| !state.is_removed()).map(|state| state.schedule.0.clone()).collect();
     let Some(any) = of_destination.first() else { return Vec::new() };
-    let mut all = schedule_warnings::warnings(&in_force, &any.parameters, any.now);
+    let mut all = schedule_warnings::warnings(&active, &any.parameters, any.now);
     all.retain(|warning| !(warning.is_overlap() && any.rows.ignores_periods(&any.parameters)));
     if of_destination.iter().all(|state| state.repeated_schedule(of_destination).is_none()) {
         all.retain(|warning| !warning.sends_rows_twice());

@@ -4,9 +4,9 @@ use std::collections::HashSet;
 
 use uuid::Uuid;
 use waybill_rules::attention::{Announcement, AttentionKind};
+use waybill_store::attention::findings::RecordedFinding;
+use waybill_store::attention::problems;
 use waybill_store::health::Concern;
-use waybill_store::owed::findings::RecordedFinding;
-use waybill_store::owed::problems;
 use waybill_store::{Pool, StoreError};
 
 use super::{Diagnosis, Examination};

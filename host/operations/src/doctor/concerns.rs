@@ -7,8 +7,8 @@ use waybill_rules::shown::literal;
 use waybill_store::health::{Concern, DestinationHealth};
 
 use super::diagnosis::{Diagnosis, Finding, check};
-use crate::owed::kinds;
-use crate::owed::snoozes::bounded;
+use crate::attention::kinds;
+use crate::attention::snoozes::bounded;
 
 /// The findings of each check keep the order of the concerns, which is the newest first.
 pub(super) fn diagnoses(concerns: &[Concern], destinations: &[DestinationHealth]) -> Vec<Diagnosis> {

@@ -1,4 +1,4 @@
-//! The result of one of the doctor's checks, and which of its findings people have snoozed ("acknowledged").
+//! The result of one of the doctor's checks, and which of its findings people have snoozed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,9 +8,9 @@ use uuid::Uuid;
 use waybill_rules::attention::AttentionKind;
 use waybill_rules::stored_text;
 use waybill_store::Timestamp;
-use waybill_store::owed::findings::{Acknowledgment, RecordedFinding, Snoozed};
+use waybill_store::attention::findings::{RecordedFinding, Snooze, Snoozed};
 
-use crate::owed::snoozes::{Snoozes, bounded};
+use crate::attention::snoozes::{Snoozes, bounded};
 
 /// One check, and what it found.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -18,13 +18,13 @@ pub struct Diagnosis {
     /// The check's stable name.
     #[schemars(with = "String")]
     pub check: AttentionKind,
-    /// Empty if all is well, or if all that it found is acknowledged.
+    /// Empty if all is well, or if all that it found is snoozed.
     pub findings: Vec<String>,
     /// The same findings, each with what it is about.
     #[serde(default)]
     pub items: Vec<Finding>,
-    #[serde(default)]
-    pub acknowledged: Vec<AcknowledgedFinding>,
+    #[serde(default, rename = "acknowledged")]
+    pub snoozed: Vec<SnoozedFinding>,
     /// False: what it finds is worth knowing, and may be intended.
     pub serious: bool,
     /// What a finding means, and what to do.
@@ -53,7 +53,8 @@ pub struct Finding {
 
 /// A finding that raises no alert and sends no message for a time.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
-pub struct AcknowledgedFinding {
+#[schemars(rename = "AcknowledgedFinding")]
+pub struct SnoozedFinding {
     pub finding: String,
     /// What the snooze is stored under.
     #[serde(default)]
@@ -63,7 +64,7 @@ pub struct AcknowledgedFinding {
     pub reason: String,
 }
 
-impl AcknowledgedFinding {
+impl SnoozedFinding {
     /// When the snooze ends. `None` if it is permanent.
     pub fn end(&self) -> Option<Timestamp> {
         Some(self.until).filter(|until| until.0.year() < 4000)
@@ -106,8 +107,8 @@ impl Diagnosis {
     pub(super) fn apart_from(mut self, snoozes: &Snoozes) -> Self {
         for item in std::mem::take(&mut self.items) {
             match snoozes.find(&self.check, &item.subject).cloned() {
-                Some(Acknowledgment { until, by, reason, subject, .. }) => {
-                    self.acknowledged.push(AcknowledgedFinding { finding: item.text, subject, until, by, reason });
+                Some(Snooze { until, by, reason, subject, .. }) => {
+                    self.snoozed.push(SnoozedFinding { finding: item.text, subject, until, by, reason });
                 }
                 None => self.items.push(item),
             }
@@ -138,7 +139,7 @@ pub(super) fn check(
         check: kind,
         findings: Vec::new(),
         items: found.into_iter().map(Into::into).collect::<BTreeSet<_>>().into_iter().collect(),
-        acknowledged: Vec::new(),
+        snoozed: Vec::new(),
         advice: advice.to_owned(),
     }
 }

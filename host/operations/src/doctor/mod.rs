@@ -3,13 +3,13 @@
 //! The metrics count the same findings. A "problem" is a delivery that needs attention, and a "concern" is anything
 //! else that waits for a person.
 
-pub mod acknowledge;
 mod announcements;
 mod concerns;
 mod diagnosis;
 mod outbox;
 pub(crate) mod rows;
 mod schedules;
+pub mod snooze;
 pub(crate) mod storage;
 
 use std::collections::{BTreeSet, HashMap};
@@ -20,21 +20,21 @@ use waybill_rules::attention::{AttentionKind, Source};
 use waybill_rules::policy::WaitReason;
 use waybill_rules::stored_text::token_label;
 use waybill_store::Pool;
+use waybill_store::attention::findings::Snoozed;
+use waybill_store::attention::problems::{self, Problems};
 use waybill_store::health::{self, DestinationHealth, Health};
 use waybill_store::hosts::{self, Host, HostRole};
 use waybill_store::order::{self, ShortCounter};
-use waybill_store::owed::findings::Snoozed;
-use waybill_store::owed::problems::{self, Problems};
 use waybill_store::rows::owed::{self, RowNote};
 
 use self::diagnosis::check;
-pub use self::diagnosis::{AcknowledgedFinding, Diagnosis, Finding};
+pub use self::diagnosis::{Diagnosis, Finding, SnoozedFinding};
 use self::schedules::SchedulesAndVersions;
 pub use self::storage::DATABASE_DISK_ADVICE;
+use crate::attention::snoozes::Snoozes;
+use crate::attention::{kinds, overview};
 use crate::error::OperationError;
 use crate::jobs::waiting;
-use crate::owed::snoozes::Snoozes;
-use crate::owed::{attention, kinds};
 use crate::text::words::counted;
 
 const QUEUED_TOO_LONG_SECONDS: u32 = 3600;
@@ -62,7 +62,7 @@ pub struct Examination {
 impl Examination {
     pub async fn read(pool: &Pool) -> Result<Self, OperationError> {
         let mut problems = problems::list(pool, None, None, MOST_FILES).await?;
-        attention::fill_in_causes(pool, &mut problems.listed).await?;
+        overview::fill_in_causes(pool, &mut problems.listed).await?;
         let hosts = hosts::list(pool).await?.into_iter().filter(|host| host.running).collect();
         let health = health::read(pool).await?;
         Ok(Self {
@@ -70,8 +70,8 @@ impl Examination {
             health,
             hosts,
             concerns: [
-                attention::as_concerns(&problems.listed),
-                attention::concerns_with_snoozed(pool, None, None, None).await?,
+                overview::as_concerns(&problems.listed),
+                overview::concerns_with_snoozed(pool, None, None, None).await?,
             ]
             .concat(),
             problems,
@@ -121,7 +121,7 @@ impl Examination {
             if one.check.treatment().source != Source::Problem {
                 one.findings.truncate(MOST_FILES.into());
                 one.items.truncate(MOST_FILES.into());
-                one.acknowledged.truncate(MOST_FILES.into());
+                one.snoozed.truncate(MOST_FILES.into());
             }
             if all > one.findings.len() {
                 one.findings.push(format!("and {} more ({all} in total)", all - one.findings.len()));

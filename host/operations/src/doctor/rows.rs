@@ -6,7 +6,7 @@ use waybill_rules::attention::AttentionKind;
 use waybill_store::rows::owed::RowNote;
 
 use super::diagnosis::{Diagnosis, check_at};
-use crate::owed::kinds;
+use crate::attention::kinds;
 
 pub(crate) const MOVE_THE_FAILURES: &str = "After each of these states, the rows that the result does not name count \
     as accepted. If one of them can mean that the import ended early, move it from `ready_values` to `refused_values` \

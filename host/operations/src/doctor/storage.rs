@@ -2,12 +2,12 @@
 
 use time::{Duration, OffsetDateTime};
 use waybill_rules::attention::AttentionKind;
+use waybill_store::attention::findings::RecordedFinding;
 use waybill_store::hosts::Host;
-use waybill_store::owed::findings::RecordedFinding;
 use waybill_store::{Pool, StoreError};
 
 use super::diagnosis::{Diagnosis, check};
-use crate::owed::snoozes::Snoozes;
+use crate::attention::snoozes::Snoozes;
 
 pub const DATABASE_DISK_ADVICE: &str = "Enlarge the disk. Do not delete any of PostgreSQL's files. Waiting jobs then continue automatically, and this \
      finding clears a few minutes after the last failed write. To slow the database's growth, set [retention] and \

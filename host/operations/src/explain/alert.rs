@@ -6,7 +6,7 @@ use waybill_rules::job::read_back::{REMEDY, unconfirmed_read};
 use waybill_rules::job::status::Status;
 use waybill_rules::job::verdict::{ANOTHER_FILE, GONE_EARLY, PUBLISH_UNDONE, REAPPEARED};
 use waybill_store::AttemptEvent;
-use waybill_store::owed::problems::ProblemOfDelivery;
+use waybill_store::attention::problems::ProblemOfDelivery;
 
 use super::evidence::evidence;
 use super::step::Step;

@@ -83,7 +83,7 @@ pub(super) fn headline_and_notes(record: &Record, receipt: Option<&DeliveryRecei
         notes.extend(record.conditions.deadline.map(|time| format!("It missed its deadline, {}.", at(time))));
     }
     if let Some((by, why)) =
-        record.problem.as_ref().and_then(|one| one.dismissed_by.as_ref().zip(one.dismissed_because.as_ref()))
+        record.problem.as_ref().and_then(|one| one.given_up_by.as_ref().zip(one.given_up_because.as_ref()))
     {
         notes.push(stopped(&format!("{} dismissed it: {}", bounded(by, NAME), literal(&shortened(why, QUOTED_WORDS)))));
     }
@@ -160,7 +160,7 @@ fn recorded_beside_an_answer(record: &Record) -> &'static str {
         DeliveryState::Found => "A retry found that the partner already had the file, and sent nothing.",
         DeliveryState::Delivered
         | DeliveryState::UnderWay
-        | DeliveryState::AwaitsStandingOrder
+        | DeliveryState::AwaitsAutomaticRetry
         | DeliveryState::Partial
         | DeliveryState::NotDelivered => {
             if record.family.answer(record.deciding_job()).is_some_and(|answer| answer.contradicts_the_record) {

@@ -19,8 +19,8 @@ pub struct Delivery {
     /// The job of the key that this state comes from.
     pub job: Uuid,
     /// The number of the automatic retry setting that it awaits.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub standing_order: Option<i64>,
+    #[serde(rename = "standing_order", skip_serializing_if = "Option::is_none")]
+    pub automatic_retry: Option<i64>,
     /// What the state of the job that was asked about does not tell.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sentence: Option<String>,
@@ -34,7 +34,7 @@ impl Delivery {
         let deciding = family.jobs().iter().find(|other| other.id == deciding).unwrap_or(job);
         let other = (deciding.id != job.id).then(|| of_another_job(deciding, state)).flatten();
         let remarks = match state {
-            DeliveryState::AwaitsStandingOrder | DeliveryState::Partial | DeliveryState::NotDelivered => {
+            DeliveryState::AwaitsAutomaticRetry | DeliveryState::Partial | DeliveryState::NotDelivered => {
                 [family.order().map(of_the_order), family.newer().map(of_a_newer_delivery)]
             }
             DeliveryState::Delivered | DeliveryState::UnderWay | DeliveryState::Unknown | DeliveryState::Found => {
@@ -42,12 +42,7 @@ impl Delivery {
             }
         };
         let sentence = remarks.into_iter().flatten().reduce(|first, second| format!("{first} {second}"));
-        Self {
-            state: facts.state(),
-            job: deciding.id,
-            standing_order: order.map(|order| order.standing_order),
-            sentence,
-        }
+        Self { state: facts.state(), job: deciding.id, automatic_retry: order.map(|order| order.setting), sentence }
     }
 }
 
@@ -66,7 +61,7 @@ fn of_another_job(other: &Job, state: DeliveryState) -> Option<String> {
         DeliveryState::UnderWay => format!("is {}, so the delivery is still in progress", other.status),
         DeliveryState::Unknown => "may have delivered the file".to_owned(),
         DeliveryState::Found => "found that the partner has the file".to_owned(),
-        DeliveryState::AwaitsStandingOrder | DeliveryState::Partial | DeliveryState::NotDelivered => return None,
+        DeliveryState::AwaitsAutomaticRetry | DeliveryState::Partial | DeliveryState::NotDelivered => return None,
     };
     let role = if other.replaces.is_some() { "The retry" } else { "The original" };
     Some(format!("{role} job {} {says}.", other.id))

@@ -15,7 +15,7 @@ use waybill_rules::rows::KeyedQuery;
 use waybill_rules::status::state::{DeliveryFacts, JobFacts, OtherFiles};
 use waybill_store::adopted_files::BlockingFile;
 use waybill_store::answers::summaries::Standing;
-use waybill_store::owed::facts::StoredFacts;
+use waybill_store::attention::facts::StoredFacts;
 use waybill_store::{
     self as store, AttemptEvent, AutomaticRetryOutlook, DeliveryOutlook, NewerDelivery, Pool, StoreError,
 };
@@ -97,7 +97,7 @@ impl Family {
             .await?;
         // These are read after the jobs, so that a file which was sent just before the last job ended is not missed.
         let conditions = store::conditions_of_jobs(pool, &ids).await?;
-        let stored = store::owed::facts::read(pool, &ids).await?;
+        let stored = store::attention::facts::read(pool, &ids).await?;
         for (family, id) in families.iter_mut().zip(&ids) {
             let own = family.jobs.iter().filter_map(|job| Some((job.id, events.get(&job.id)?.clone())));
             (family.events, family.standings) = (own.collect(), Arc::clone(&standings));

@@ -7,7 +7,7 @@ use waybill_rules::file_set::FileSet;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::Conditions;
-use waybill_store::owed::problems::ProblemOfDelivery;
+use waybill_store::attention::problems::ProblemOfDelivery;
 
 use super::Record;
 use super::alert::is_about_changed_file;

@@ -100,13 +100,13 @@ pub use step::{Condition, Consequence, OfferedStep, Step};
 use time::OffsetDateTime;
 pub use timeline::Line;
 pub use verb_facts::Reach;
-use waybill_rules::ids::{JobId, TenantId};
+use waybill_rules::ids::{DestinationId, JobId, TenantId};
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::{Conditions, WaitReason};
 use waybill_rules::zone::Zone;
 use waybill_store::answers::summaries::Standing;
-use waybill_store::owed::problems::ProblemOfDelivery;
+use waybill_store::attention::problems::ProblemOfDelivery;
 use waybill_store::rows::figures::{self, RefusalSum};
 use waybill_store::rows::of_job::RowsOfJob;
 use waybill_store::{self as store, AttemptEvent, DestinationState, LaterLooks, Pool, StoreError};
@@ -356,7 +356,7 @@ impl Record {
             "The next file gets a new serial number. If the partner expects the number {serial} again, first have them \
              remove this file and their answer, which would be in the way of the new ones. Then set the last \
              number to {last}: `waybill partner serial {} --last {last} --reason WHY`.",
-            self.names().destination_of(self.job.tenant, self.job.destination),
+            self.names().destination_of(TenantId(self.job.tenant), DestinationId(self.job.destination)),
             last = serial - 1
         ))
     }

@@ -7,7 +7,7 @@ use waybill_rules::job::status::Status;
 use waybill_rules::pieces::{Pieces, RunStep, piece_key};
 use waybill_rules::policy::Conditions;
 use waybill_rules::verbs::Obstacle;
-use waybill_store::owed::problems::FileState;
+use waybill_store::attention::problems::FileState;
 use waybill_store::rows::of_job::FateOfRows;
 
 use super::{Record, cause, rows};

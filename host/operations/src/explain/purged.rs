@@ -22,7 +22,7 @@ pub(super) fn to_the_partner(job: &Job, delivery: &Delivery) -> String {
         DeliveryState::Partial => format!("The delivery {key} was not completed, but you may have some of its files."),
         DeliveryState::UnderWay
         | DeliveryState::Unknown
-        | DeliveryState::AwaitsStandingOrder
+        | DeliveryState::AwaitsAutomaticRetry
         | DeliveryState::NotDelivered => {
             format!("We recorded the delivery {key} as {}.", state(job.status, job.failure_reason))
         }

@@ -11,7 +11,7 @@ use waybill_rules::ids::TenantId;
 use waybill_rules::job::model::Job;
 use waybill_rules::policy::Conditions;
 use waybill_rules::zone::Zone;
-use waybill_store::owed::problems::{self, ProblemOfDelivery};
+use waybill_store::attention::problems::{self, ProblemOfDelivery};
 use waybill_store::rows::of_job::RowsOfJob;
 use waybill_store::{self as store, DestinationState, Pool, StoreError};
 

@@ -9,7 +9,7 @@ use waybill_rules::policy::WaitReason;
 use waybill_rules::rows::{RowsObstacle, RowsWait};
 use waybill_rules::schedule::PERIOD;
 use waybill_rules::verbs::Refusal;
-use waybill_store::owed::problems::FileState;
+use waybill_store::attention::problems::FileState;
 use waybill_store::rows::owed::WhyOwed;
 
 use super::alert::Alert;
@@ -178,7 +178,7 @@ fn of_job(record: &Record) -> Option<Need<'_>> {
         return Some(need);
     }
     let is_dismissed =
-        job.status != Status::Queued && record.problem.as_ref().is_some_and(|problem| problem.dismissed_by.is_some());
+        job.status != Status::Queued && record.problem.as_ref().is_some_and(|problem| problem.given_up_by.is_some());
     let has_set_ended = conditions.set.as_ref().is_some_and(|set| set.has_begun && set.has_ended());
     let deciding = record.deciding_job();
     let other = |relation| Some(Need::OtherJob(deciding.id, relation));
@@ -192,7 +192,7 @@ fn of_job(record: &Record) -> Option<Need<'_>> {
         (_, status) if has_set_ended && status != Status::OutcomeUnknown && record.refusal_of_rows().is_none() => {
             Some(Need::EndedSet)
         }
-        (DeliveryState::AwaitsStandingOrder, _) => Some(Need::AutomaticRetry),
+        (DeliveryState::AwaitsAutomaticRetry, _) => Some(Need::AutomaticRetry),
         (DeliveryState::UnderWay, _) if deciding.id != job.id => other(Relation::UnderWay),
         (DeliveryState::Unknown, _) if deciding.id != job.id => other(Relation::Unknown),
         (DeliveryState::Delivered, status) if deciding.id != job.id && status != Status::OutcomeUnknown => {

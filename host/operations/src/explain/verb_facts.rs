@@ -10,7 +10,7 @@ use waybill_rules::policy::Conditions;
 use waybill_rules::verbs::{
     Delivery, Ending, File, FoundFile, Marking, Refusal, Replacing, Rows, Settling, Stakes, Sum,
 };
-use waybill_store::owed::problems::FileState;
+use waybill_store::attention::problems::FileState;
 use waybill_store::rows::of_job::FateOfRows;
 use waybill_store::{self as store, Pool, RegisteredTerms, StoreError};
 
@@ -145,7 +145,7 @@ impl Record {
             is_refused_by_partner: self.is_refused() && !self.family.has_answer_against_refusal(job),
             was_accepted: refusal == Some(Refusal::WholeFile) && self.was_accepted(),
             has_fixed_name: terms.is_some_and(|terms| self.has_fixed_name(terms)),
-            is_only_a_problem: state != DeliveryState::AwaitsStandingOrder && self.is_only_a_problem(),
+            is_only_a_problem: state != DeliveryState::AwaitsAutomaticRetry && self.is_only_a_problem(),
             has_ledger: self.withholds_rows(),
             contents: self.contents(),
             rows,

@@ -158,7 +158,7 @@ async fn cancel_delivery(
     }
     let (state, deciding) = (family.facts().recorded_state(), family.facts().deciding_job(job.id));
     answer.out_of_standing_orders = state != DeliveryState::Delivered
-        && (by_order.is_some() || store::standing_order(pool, job.destination).await?.is_some());
+        && (by_order.is_some() || store::automatic_retry(pool, job.destination).await?.is_some());
     if answer.out_of_standing_orders {
         remarks.push("The cancellation is recorded, so this delivery will not be retried automatically.".to_owned());
     }

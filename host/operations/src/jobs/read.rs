@@ -13,7 +13,7 @@ use waybill_rules::status::delivery::StatusFacts;
 use waybill_rules::status::file_facts::FileFacts;
 use waybill_rules::status::list_facts::ListFacts;
 use waybill_store::answers::summaries::Standing;
-use waybill_store::owed::problems::FileState;
+use waybill_store::attention::problems::FileState;
 use waybill_store::{self as store, AttemptEvent, JobFilter, Pool, Timestamp};
 
 use super::kept::Comparison;

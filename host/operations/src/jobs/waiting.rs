@@ -72,7 +72,7 @@ impl WaitReader {
         };
         let obstacles = ClaimObstacles {
             broker_is_away: *is_away,
-            ahead_awaits_standing_order: ahead_awaits_standing_order(pool, conditions).await?,
+            ahead_awaits_automatic_retry: ahead_awaits_automatic_retry(pool, conditions).await?,
             ..*obstacles
         };
         let facts = match self.destinations.entry(job.destination) {
@@ -159,7 +159,7 @@ fn missing_file(set: &FileSet) -> Option<String> {
     Some(format!("{} {} {what}.", set.progress(), quoted(&file.kept.name, QUOTED)))
 }
 
-async fn ahead_awaits_standing_order(pool: &Pool, conditions: &Conditions) -> Result<bool, StoreError> {
+async fn ahead_awaits_automatic_retry(pool: &Pool, conditions: &Conditions) -> Result<bool, StoreError> {
     let in_set = conditions.set.as_ref().and_then(FileSet::missing).map(|file| (file.job, file.status));
     let in_order = conditions.job_ahead().map(|job| (job.job, job.status));
     let failed = in_set.into_iter().chain(in_order).find(|(_, status)| *status == Status::Failed);

@@ -93,7 +93,7 @@ pub async fn setup(
     bundle: &Path,
     for_operator: bool,
 ) -> Result<DestinationSetup, OperationError> {
-    if !is_in_force(pool, manifest, destination).await? {
+    if !is_active(pool, manifest, destination).await? {
         return Err(OperationError::conflict(
             "NoBundle",
             Message::new("the bundle on this host is not the active version"),
@@ -127,7 +127,7 @@ pub async fn setup(
 }
 
 /// Hosts may keep their credentials in different places, so those are not compared.
-async fn is_in_force(pool: &Pool, manifest: &Manifest, destination: &Destination) -> Result<bool, OperationError> {
+async fn is_active(pool: &Pool, manifest: &Manifest, destination: &Destination) -> Result<bool, OperationError> {
     let state = store::destination_state(pool, destination.id).await?;
     let terms = store::registered_terms(pool, TenantId(destination.tenant), DestinationId(destination.id)).await?;
     let own = serde_json::to_value(destination.revision_digests(manifest))?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 use waybill_plugin::ServedDestination;
-use waybill_store::in_force::{self, InForce};
+use waybill_store::active_versions::{self, ActiveVersion};
 use waybill_store::scheduled_jobs::{self, BoundQueries};
 use waybill_store::schedules::{self, ScheduleState};
 use waybill_store::{PolicyFacts, Pool, StoreError};
@@ -26,7 +26,7 @@ pub(super) struct DryRun {
     pub refusals: Vec<String>,
     pub served: Vec<ServedDestination>,
     /// The changed destinations, as the database would have them.
-    pub destinations: BTreeMap<Uuid, InForce>,
+    pub destinations: BTreeMap<Uuid, ActiveVersion>,
     pub before: Moment,
     pub after: Moment,
 }
@@ -45,11 +45,11 @@ pub(super) struct QueuedJob {
 impl DryRun {
     pub async fn of(pool: &Pool, proposal: &Proposal, differing: &[Uuid]) -> Result<Self, OperationError> {
         for _ in 0..TRIES {
-            let jobs = in_force::queued_jobs(pool, differing, MOST_JOBS).await?;
+            let jobs = active_versions::queued_jobs(pool, differing, MOST_JOBS).await?;
             let before = Moment::read(pool, &jobs).await?;
             let tried = pool.dry_run(async |dry| {
                 let (served, refusals) = proposal.admit(dry, differing).await.map_err(of_registrar)?;
-                let destinations = in_force::list(dry, Some(differing)).await?;
+                let destinations = active_versions::list(dry, Some(differing)).await?;
                 let destinations = destinations.into_iter().map(|one| (one.id, one)).collect();
                 Ok(Self { refusals, served, destinations, before, after: Moment::read(dry, &jobs).await? })
             });

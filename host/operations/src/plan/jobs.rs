@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use waybill_plugin::ServedDestination;
 use waybill_rules::policy::{self, Decision, FileTerms, Rejection};
-use waybill_store::in_force::InForce;
+use waybill_store::active_versions::ActiveVersion;
 
 use super::Change;
 use super::dry_run::{DryRun, QueuedJob};
@@ -109,7 +109,7 @@ pub(super) fn compare(change: &Change<'_>, tried: &DryRun, plan: &mut Destinatio
     }
 }
 
-pub(super) fn of_removal(known: &InForce, plan: &mut DestinationPlan) {
+pub(super) fn of_removal(known: &ActiveVersion, plan: &mut DestinationPlan) {
     if known.enabled {
         let sentence = "No host would serve this destination, but its files would still be owed. If you no longer send to \
              this partner, run `waybill partner retire` first.";
@@ -129,7 +129,7 @@ pub(super) fn of_removal(known: &InForce, plan: &mut DestinationPlan) {
     of_unknown_outcomes(known, plan);
 }
 
-fn of_unknown_outcomes(known: &InForce, plan: &mut DestinationPlan) {
+fn of_unknown_outcomes(known: &ActiveVersion, plan: &mut DestinationPlan) {
     if let count @ 1.. = known.unknown_outcomes.unsigned_abs() {
         let sentence = format!(
             "Hosts may no longer find the proof for {} at the present address. Use `waybill job settle` first.",

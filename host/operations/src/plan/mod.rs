@@ -24,7 +24,7 @@ use std::path::Path;
 use waybill_plugin::{Plugins, ServedDestination};
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_store::Pool;
-use waybill_store::in_force::{self, InForce};
+use waybill_store::active_versions::{self, ActiveVersion};
 use waybill_upkeep::Proposal;
 
 use self::dry_run::DryRun;
@@ -47,7 +47,7 @@ pub struct PlanRequest<'a> {
 struct Change<'a> {
     new: &'a ServedDestination,
     /// What the database has of it now.
-    before: Option<&'a InForce>,
+    before: Option<&'a ActiveVersion>,
     /// The active version, if its files are available.
     old: Option<&'a ServedDestination>,
 }
@@ -56,17 +56,17 @@ struct Change<'a> {
 pub async fn plan(pool: &Pool, plugins: &Plugins, request: &PlanRequest<'_>) -> Result<Plan, OperationError> {
     let plugins = plugins.for_database(waybill_upkeep::database_facts(pool).await?);
     let proposal = Proposal::load(&plugins, request.proposed).await?;
-    let known: BTreeMap<_, _> = in_force::list(pool, None).await?.into_iter().map(|one| (one.id, one)).collect();
-    let is_in_force = |one: &ServedDestination| known.get(&one.destination.id).is_some_and(|known| is_same(known, one));
+    let known: BTreeMap<_, _> = active_versions::list(pool, None).await?.into_iter().map(|one| (one.id, one)).collect();
+    let is_active = |one: &ServedDestination| known.get(&one.destination.id).is_some_and(|known| is_same(known, one));
     let is_dropped = |id| known.get(&id).is_some_and(|known| known.is_served.is_none());
-    let differing = proposal.destinations().filter(|one| !is_in_force(one) || is_dropped(one.destination.id));
+    let differing = proposal.destinations().filter(|one| !is_active(one) || is_dropped(one.destination.id));
     let differing: Vec<_> = differing.map(|one| one.destination.id).collect();
     let tried = Box::pin(DryRun::of(pool, &proposal, &differing)).await?;
 
     let mut old = BTreeMap::new();
     if let Some(directory) = request.in_force.filter(|_| !differing.is_empty()) {
         let present = Proposal::load(&plugins, directory).await?;
-        old.extend(present.destinations().filter(is_in_force).map(|one| (one.destination.id, one)));
+        old.extend(present.destinations().filter(is_active).map(|one| (one.destination.id, one)));
     }
     let mut plan = Plan { refusals: tried.refusals.clone(), destinations: Vec::new(), unchanged: 0 };
     let mut sources = Sources::new(pool, request, &tried);
@@ -102,7 +102,7 @@ pub async fn plan(pool: &Pool, plugins: &Plugins, request: &PlanRequest<'_>) -> 
     Ok(plan)
 }
 
-fn is_same(known: &InForce, served: &ServedDestination) -> bool {
+fn is_same(known: &ActiveVersion, served: &ServedDestination) -> bool {
     let (manifest, version) = (&served.bundle.manifest, served.destination.version());
     known.digest.as_ref() == Some(&version.digest)
         && known.name == served.destination.name

@@ -30,7 +30,8 @@ const MOST_NAMED: usize = 10;
 pub struct Automation {
     pub schedules: Vec<ScheduleInHold>,
     pub counters: Vec<CounterInHold>,
-    pub standing_orders: Vec<OrderInHold>,
+    #[serde(rename = "standing_orders")]
+    pub automatic_retries: Vec<OrderInHold>,
     /// The destinations whose ledger filters out rows that were already sent.
     #[serde(default)]
     pub rows: Vec<RowsInHold>,
@@ -130,7 +131,7 @@ pub async fn automation(pool: &Pool, before: &Hold, after: &Hold) -> Result<Auto
     }
     let counter_waited = |destination| before.counters.iter().any(|one| one.destination == destination && one.waits);
     let order_waited =
-        |destination| before.standing_orders.iter().any(|one| one.destination == destination && one.waits);
+        |destination| before.automatic_retries.iter().any(|one| one.destination == destination && one.waits);
     let rows_waited =
         |destination| before.rows.iter().any(|one| one.destination == destination && one.waits_because.is_some());
     Ok(Automation {
@@ -142,8 +143,8 @@ pub async fn automation(pool: &Pool, before: &Hold, after: &Hold) -> Result<Auto
             .filter(|one| before.installation || counter_waited(one.destination))
             .cloned()
             .collect(),
-        standing_orders: after
-            .standing_orders
+        automatic_retries: after
+            .automatic_retries
             .iter()
             .filter(|one| before.installation || order_waited(one.destination))
             .cloned()
@@ -189,7 +190,7 @@ impl Automation {
             let text = format!("The counter of {destination} {state}. {last}");
             AutomationLine { tenant: one.tenant, destination: one.destination, waits: one.waits, text }
         });
-        let orders = self.standing_orders.iter().map(|one| {
+        let orders = self.automatic_retries.iter().map(|one| {
             let (destination, keys) = (&one.destination_name, named(&one.delivery_keys));
             let state = if one.waits {
                 format!("waits for `waybill job retry --destination {destination} --automatically {}`", one.times)
@@ -215,7 +216,7 @@ impl Automation {
             let counts = [
                 (self.schedules.iter().filter(|one| one.waits == waits).count(), "schedule"),
                 (self.counters.iter().filter(|one| one.waits == waits).count(), "counter"),
-                (self.standing_orders.iter().filter(|one| one.waits == waits).count(), "automatic retry rule"),
+                (self.automatic_retries.iter().filter(|one| one.waits == waits).count(), "automatic retry rule"),
                 (self.rows.iter().filter(|one| one.waits_because.is_some() == waits).count(), "ledger"),
             ];
             let named =
@@ -264,7 +265,7 @@ fn named(items: &[String]) -> String {
 pub async fn warnings(pool: &Pool, acceptance: &LossAcceptance) -> Result<String, OperationError> {
     let (only, standing) = match acceptance.of {
         LossOf::Job(job) => (Some(job), false),
-        LossOf::All { standing } => (None, standing),
+        LossOf::All { in_advance: standing } => (None, standing),
     };
     let (forgotten, mut warnings) = (store::forgotten_deliveries(pool, only).await?, String::new());
     if !forgotten.is_empty() {
@@ -292,7 +293,7 @@ pub async fn warnings(pool: &Pool, acceptance: &LossAcceptance) -> Result<String
 pub async fn accept(pool: &Pool, acceptance: LossAcceptance) -> Result<String, OperationError> {
     let (about, later) = match acceptance.of {
         LossOf::Job(job) => (format!("job {job}"), ""),
-        LossOf::All { standing } => ("all jobs".to_owned(), if standing { " and later ones" } else { "" }),
+        LossOf::All { in_advance: standing } => ("all jobs".to_owned(), if standing { " and later ones" } else { "" }),
     };
     let interrupted = match (acceptance.fences_intact, &acceptance.of) {
         (true, LossOf::Job(_)) => "Interrupted deliveries without a recorded publish count as not delivered.",

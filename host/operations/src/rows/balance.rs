@@ -14,9 +14,9 @@ use waybill_rules::rows::{FULL_BALANCE, SendRule};
 use waybill_spool::Spool;
 use waybill_store::Pool;
 use waybill_store::rows::owed::{self, BalanceFigures, BalanceShare, RowStanding, WhyOwed};
-use waybill_store::rows::{balance as stored, records};
+use waybill_store::rows::{balance as stored, ledgers};
 
-use super::records::{active_ledgers_of, unanswered};
+use super::ledgers::{active_ledgers_of, unanswered};
 use crate::actions::message::Message;
 use crate::error::OperationError;
 use crate::text::row_words::{self, money};
@@ -201,9 +201,9 @@ async fn compare(
     within: Duration,
 ) -> Result<Result<Vec<BalancedQuery>, String>, OperationError> {
     let id = destination.id;
-    let mut in_force = active_ledgers_of(pool, TenantId(destination.tenant), DestinationId(id), None).await?;
-    in_force.retain(|record| record.send != SendRule::All);
-    if in_force.is_empty() {
+    let mut active = active_ledgers_of(pool, TenantId(destination.tenant), DestinationId(id), None).await?;
+    active.retain(|record| record.send != SendRule::All);
+    if active.is_empty() {
         return Err(OperationError::conflict(
             "SendsAll",
             Message::new("Under `send = \"all\"` no row is owed, so there is nothing to balance."),
@@ -212,12 +212,12 @@ async fn compare(
     let read = async {
         let spool = Spool::open(&std::env::temp_dir()).map_err(|error| error.to_string())?;
         let balance = Balance { pool, spool: &spool, destination, reach };
-        Box::pin(balance.run(&in_force)).await.map_err(|error| error.to_string())
+        Box::pin(balance.run(&active)).await.map_err(|error| error.to_string())
     };
     let late = |_| Err(format!("they were not read within {}", humantime::format_duration(within)));
     let queries = tokio::time::timeout(within, read).await.unwrap_or_else(late);
     if queries.is_err()
-        && let Some(wait) = records::wait_of(pool, id).await?
+        && let Some(wait) = ledgers::wait_of(pool, id).await?
     {
         return Err(unanswered(pool, id, wait).await?);
     }

@@ -8,9 +8,9 @@ use uuid::Uuid;
 use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::shown;
 use waybill_store::answers::read::{self as answers, UnmatchedRecords, VerdictOfRow};
+use waybill_store::rows::ledgers::{self, Ledger};
 use waybill_store::rows::lists;
 use waybill_store::rows::owed::{self, RowStanding};
-use waybill_store::rows::records::{self, Record};
 use waybill_store::rows::search::{self, RowFacts};
 use waybill_store::{self as store, Pool, Timestamp};
 
@@ -104,17 +104,17 @@ pub struct RowSearch<'a> {
 /// Finds at least one row, and counts those that match but are not described. A row that has never been in a file has
 /// an empty history.
 pub async fn find(pool: &Pool, wanted: &RowSearch<'_>) -> Result<(Vec<FoundRow>, u64), OperationError> {
-    let mut all = records::of_tenant(pool, TenantId(wanted.tenant), wanted.destination).await?;
-    all.retain(|record| wanted.query.is_none_or(|query| record.query == query));
+    let mut all = ledgers::of_tenant(pool, TenantId(wanted.tenant), wanted.destination).await?;
+    all.retain(|ledger| wanted.query.is_none_or(|query| ledger.query == query));
     let mut matches = matching::of_words(pool, &all, wanted.words).await?;
     let mut candidates = std::mem::take(&mut matches.rows);
     if let Some(id) = wanted.id {
         candidates.retain(|one| one.id == id);
-        let ledger = search::by_ledger(pool, &[id]).await?.pop().filter(|_| candidates.is_empty());
-        let record = ledger.and_then(|ledger| all.iter().find(|record| record.id == ledger.record));
-        candidates.extend(record.map(|record| Candidate { record, id, name: String::new(), key: None }));
+        let entry = search::by_ledger(pool, &[id]).await?.pop().filter(|_| candidates.is_empty());
+        let ledger = entry.and_then(|entry| all.iter().find(|ledger| ledger.id == entry.ledger));
+        candidates.extend(ledger.map(|ledger| Candidate { ledger, id, name: String::new(), key: None }));
     }
-    candidates.sort_by_key(|one| one.record.is_retired);
+    candidates.sort_by_key(|one| one.ledger.is_retired);
     let further = candidates.len().saturating_sub(MOST_FOUND) as u64;
     let mut found = Vec::new();
     for candidate in candidates.into_iter().take(MOST_FOUND) {
@@ -128,10 +128,10 @@ pub async fn find(pool: &Pool, wanted: &RowSearch<'_>) -> Result<(Vec<FoundRow>,
 
 /// `None` if the ledger no longer has the row.
 async fn describe(pool: &Pool, row: Candidate<'_>) -> Result<Option<FoundRow>, OperationError> {
-    let Candidate { record, id, name, key } = row;
+    let Candidate { ledger, id, name, key } = row;
     let facts = search::facts(pool, id).await?;
-    let Some(now) = owed::look_up(pool, &[id]).await?.pop().filter(|_| facts.record.is_some()) else { return Ok(None) };
-    let entries = records::entries(pool, &[id]).await?;
+    let Some(now) = owed::look_up(pool, &[id]).await?.pop().filter(|_| facts.ledger.is_some()) else { return Ok(None) };
+    let entries = ledgers::entries(pool, &[id]).await?;
     let (mut history, arrived_twice) = (history::events(&entries), history::has_arrived_twice(&entries));
     let jobs: Vec<_> = history.iter().filter_map(|event| event.job).collect();
     let (unmatched, mut verdicts) = (UnmatchedRecords::read(pool, &jobs, &[id]).await?, HashMap::new());
@@ -155,8 +155,8 @@ async fn describe(pool: &Pool, row: Candidate<'_>) -> Result<Option<FoundRow>, O
         Some(job) => Box::pin(RowPlans::read(pool, JobId(job), id)).await?,
         None => None,
     };
-    let (story, next_step) = (sources.story(), sources.next_step(plans.as_ref()).filter(|_| !record.is_retired));
-    let destination_name = store::destination_state(pool, record.destination).await?.map_or_default(|one| one.name);
+    let (story, next_step) = (sources.story(), sources.next_step(plans.as_ref()).filter(|_| !ledger.is_retired));
+    let destination_name = store::destination_state(pool, ledger.destination).await?.map_or_default(|one| one.name);
     let with = if key.is_some() { "" } else { "with " };
     let subject = if name.is_empty() {
         format!("This row for {destination_name}")
@@ -168,22 +168,22 @@ async fn describe(pool: &Pool, row: Candidate<'_>) -> Result<Option<FoundRow>, O
     if let Some(owed) = facts.owed.as_ref().filter(|owed| owed.why.needs_person() && !history.is_empty()) {
         sentence = format!("{sentence} It is now {}.", why_owed(owed.why));
     }
-    if record.is_retired {
+    if ledger.is_retired {
         sentence += " This ledger is no longer in use, because the row_key, the source or the receiver has changed.";
     }
     history::add_verdicts(&mut history, &verdicts);
-    let is_hidden = name.is_empty() && lists::hides_values(pool, record.destination).await?;
+    let is_hidden = name.is_empty() && lists::hides_values(pool, ledger.destination).await?;
     let described = lists::describe(pool, &[id]).await?.pop().filter(|row| !is_hidden || values::needs_naming(row));
     let amount = described.and_then(|row| Some(money(&row.amount?, &row.currency?)));
     Ok(Some(FoundRow {
         id,
         name,
         key,
-        destination: record.destination,
+        destination: ledger.destination,
         destination_name,
-        query: record.query.clone(),
-        row_key: record.row_key.clone(),
-        is_retired: record.is_retired,
+        query: ledger.query.clone(),
+        row_key: ledger.row_key.clone(),
+        is_retired: ledger.is_retired,
         standing: Some(now.standing),
         amount,
         // It quotes keys, names and reasons, and has no command.
@@ -207,19 +207,19 @@ fn unsent(subject: &str, facts: &RowFacts) -> String {
 /// Says what a search can find, and since when.
 pub(super) async fn not_found(
     pool: &Pool,
-    records: &[Record],
+    ledgers: &[Ledger],
     matches: &Matches<'_>,
 ) -> Result<OperationError, OperationError> {
-    if records.is_empty() {
+    if ledgers.is_empty() {
         let text = "No matching query has a row_key, so there is no ledger to search.";
         return Ok(OperationError::not_found("NoRowKey", Message::new(text)));
     }
-    let suggestion = keys::suggestion(pool, records, matches.typed_key.as_slice()).await?;
-    let row_keys: HashMap<_, _> = records.iter().map(|record| (record.id, record.row_key.join(" and "))).collect();
+    let suggestion = keys::suggestion(pool, ledgers, matches.typed_key.as_slice()).await?;
+    let row_keys: HashMap<_, _> = ledgers.iter().map(|ledger| (ledger.id, ledger.row_key.join(" and "))).collect();
     // Of several ledgers with the same column, the latest start counts, because all of them can find rows since then.
     let mut starts = BTreeMap::<_, Option<Timestamp>>::new();
     for one in &matches.columns {
-        let name = one.column.as_ref().or(row_keys.get(&one.record));
+        let name = one.column.as_ref().or(row_keys.get(&one.ledger));
         let start = starts.entry((one.column.is_some(), name)).or_default();
         *start = (*start).max(one.since);
     }

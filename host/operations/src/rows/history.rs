@@ -10,8 +10,8 @@ use waybill_rules::answers::mentions::MENTIONED;
 use waybill_rules::rows::SendRule;
 use waybill_store::Timestamp;
 use waybill_store::answers::read::{UnmatchedRecord, VerdictOfRow};
+use waybill_store::rows::ledgers::{Fate, JobWithRow, RowDecision, RowEntry};
 use waybill_store::rows::owed::RowStanding;
-use waybill_store::rows::records::{Fate, JobWithRow, RowDecision, RowEntry};
 
 use crate::text::titles;
 use crate::text::words::{self, counted};

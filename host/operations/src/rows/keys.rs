@@ -10,7 +10,7 @@ use uuid::Uuid;
 use waybill_rows::NamedKeys;
 use waybill_rules::answers::identifiers::{likely_spellings, with_hyphens};
 use waybill_source::RowSecret;
-use waybill_store::rows::records::Record;
+use waybill_store::rows::ledgers::Ledger;
 use waybill_store::rows::search;
 use waybill_store::{Pool, StoreError};
 
@@ -45,8 +45,8 @@ pub(super) async fn known(pool: &Pool, ids: &[Uuid]) -> Result<HashSet<Uuid>, St
 }
 
 /// Finds the row of each key in one ledger. A key that the ledger lacks gets the id of its exact spelling.
-pub(super) async fn resolve(pool: &Pool, record: &Record, keys: Vec<Key>) -> Result<Vec<NamedRow>, StoreError> {
-    let secret = RowSecret::new(&record.secret.0);
+pub(super) async fn resolve(pool: &Pool, ledger: &Ledger, keys: Vec<Key>) -> Result<Vec<NamedRow>, StoreError> {
+    let secret = RowSecret::new(&ledger.secret.0);
     let plain = |value: &String| {
         let value = without_apostrophe(value).unwrap_or(value);
         with_hyphens(value).unwrap_or_else(|| value.to_owned())
@@ -73,23 +73,23 @@ pub(super) fn read(row_key: &[String], words: &[String], file: Option<&str>) -> 
 /// The rows whose keys were typed or given in a file, each once.
 pub(crate) async fn named_rows(
     pool: &Pool,
-    record: &Record,
+    ledger: &Ledger,
     words: &[String],
     file: Option<&str>,
 ) -> Result<Vec<NamedRow>, OperationError> {
-    let (mut rows, mut seen) = (resolve(pool, record, read(&record.row_key, words, file)?).await?, HashSet::new());
+    let (mut rows, mut seen) = (resolve(pool, ledger, read(&ledger.row_key, words, file)?).await?, HashSet::new());
     rows.retain(|(_, id)| seen.insert(*id));
     Ok(rows)
 }
 
 /// The digests of the keys in a file.
-pub async fn digests_in_file(pool: &Pool, record: &Record, text: &str) -> Result<NamedKeys, OperationError> {
-    Ok(named_rows(pool, record, &[], Some(text)).await?.into_iter().map(|(_, id)| id).collect())
+pub async fn digests_in_file(pool: &Pool, ledger: &Ledger, text: &str) -> Result<NamedKeys, OperationError> {
+    Ok(named_rows(pool, ledger, &[], Some(text)).await?.into_iter().map(|(_, id)| id).collect())
 }
 
 /// A question such as ` Did you mean “000417”?`, if a ledger has keys that resemble these unknown ones. Otherwise it is
 /// empty.
-pub(super) async fn suggestion(pool: &Pool, records: &[Record], unknown: &[Key]) -> Result<String, StoreError> {
+pub(super) async fn suggestion(pool: &Pool, ledgers: &[Ledger], unknown: &[Key]) -> Result<String, StoreError> {
     let mut likely = Vec::new();
     for key in unknown.iter().take(MOST_NAMED) {
         for (place, value) in key.iter().enumerate() {
@@ -98,7 +98,7 @@ pub(super) async fn suggestion(pool: &Pool, records: &[Record], unknown: &[Key])
             for spelling in likely_spellings(value).into_iter().chain(listed) {
                 let mut other = key.clone();
                 other.splice(place..=place, [spelling]);
-                likely.extend(records.iter().map(|one| (id_of(&RowSecret::new(&one.secret.0), &other), other.clone())));
+                likely.extend(ledgers.iter().map(|one| (id_of(&RowSecret::new(&one.secret.0), &other), other.clone())));
             }
         }
     }

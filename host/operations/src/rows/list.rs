@@ -14,9 +14,9 @@ use waybill_rules::ids::{JobId, TenantId};
 use waybill_rules::verbs::{Rows, Sum};
 use waybill_rules::zone::Zone;
 use waybill_store::answers::read::UnmatchedRecords;
+use waybill_store::rows::ledgers::{self, Ledger};
 use waybill_store::rows::lists::{self, JobOfRow};
 use waybill_store::rows::owed::WhyOwed;
-use waybill_store::rows::records::{self, Record};
 use waybill_store::{self as store, Pool};
 use waybill_uploads::Uploads;
 
@@ -96,7 +96,7 @@ pub struct ReasonCount {
 struct Scope<'a> {
     pool: &'a Pool,
     destinations: Vec<Uuid>,
-    records: Vec<Record>,
+    ledgers: Vec<Ledger>,
     /// The jobs of the delivery or the month, if the search names one.
     jobs: Option<Vec<Uuid>>,
 }
@@ -106,14 +106,14 @@ impl RowList {
         let ListRequest { tenant, within, filter, .. } = *request;
         let (all, now) = (destinations::states(pool, tenant, within).await?, store::clock(pool).await?);
         let destinations = filter.destinations(&all).map_err(OperationError::invalid)?;
-        let mut records = records::of_tenant(pool, TenantId(tenant), None).await?;
-        records.retain(|record| destinations.contains(&record.destination));
+        let mut ledgers = ledgers::of_tenant(pool, TenantId(tenant), None).await?;
+        ledgers.retain(|ledger| destinations.contains(&ledger.destination));
         let mut list = Self::default();
         if let Some(typed) = filter.get("job") {
             list.job = Some(jobs::named(pool, tenant, within, typed).await?.to_read.id);
         }
         let jobs = jobs_named(pool, request, list.job, &destinations, now).await?;
-        let scope = Scope { pool, destinations, records, jobs };
+        let scope = Scope { pool, destinations, ledgers, jobs };
         let mut lines = Box::pin(list.lines(&scope, filter)).await?;
 
         let zone =
@@ -151,9 +151,9 @@ impl RowList {
         let (pool, states) = (scope.pool, filter.states().map_err(OperationError::invalid)?);
         let mut found = HashMap::<Uuid, Option<Key>>::new();
         if let Some(text) = filter.text() {
-            let matches = matching::of_text(pool, &scope.records, &text).await?;
+            let matches = matching::of_text(pool, &scope.ledgers, &text).await?;
             if matches.rows.is_empty() {
-                let refusal = Refusal::from(find::not_found(pool, &scope.records, &matches).await?);
+                let refusal = Refusal::from(find::not_found(pool, &scope.ledgers, &matches).await?);
                 self.why_none = Some(command_line::message(&refusal.message));
                 return Ok(Vec::new());
             }
@@ -195,7 +195,7 @@ impl RowList {
             wanted.entry(job).or_default().insert(id);
         }
         for (job, ids) in wanted {
-            let kept = values::kept(scope.pool, uploads, job, &scope.records, &ids).await?;
+            let kept = values::kept(scope.pool, uploads, job, &scope.ledgers, &ids).await?;
             self.values.extend(kept.into_iter().map(|values| RowValues { job: Some(job), ..values }));
         }
         Ok(())
@@ -244,7 +244,7 @@ impl Scope<'_> {
         let verdicts = problems::verdicts(self.pool, files, 0..MOST_LISTED + 1, true).await?;
         require_few(verdicts.len())?;
         let jobs = jobs_of(self.pool, verdicts.iter().map(|row| row.job)).await?;
-        let (keys, mut seen) = (problems::true_keys(&self.records, &verdicts), HashSet::new());
+        let (keys, mut seen) = (problems::true_keys(&self.ledgers, &verdicts), HashSet::new());
         let lines = verdicts.iter().filter_map(|verdict| {
             let job = jobs.get(&verdict.job).filter(|job| self.destinations.contains(&job.destination))?;
             let line = ListedRow::refused(verdict, job.destination, &keys);
@@ -283,9 +283,9 @@ impl Scope<'_> {
             }
             let sent_at = row.job.and_then(|job| jobs.get(&job)?.sent_at).filter(|_| row.why_owed.is_none());
             row.at = sent_at.or(row.at);
-            if let Some(record) = row.job.zip(row.id).and_then(|(job, id)| unmatched.about(JobId(job), id)) {
+            if let Some(ledger) = row.job.zip(row.id).and_then(|(job, id)| unmatched.about(JobId(job), id)) {
                 let what =
-                    if record.is_possible_return { "a possible return" } else { "an answer that may be about it" };
+                    if ledger.is_possible_return { "a possible return" } else { "an answer that may be about it" };
                 row.outcome = RowOutcome::NeedsDecision;
                 row.status = format!("{}, but {what} awaits a decision", row.status);
                 row.doubts.push(format!("{what} awaits a decision"));

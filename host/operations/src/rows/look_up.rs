@@ -6,7 +6,7 @@ use waybill_store::answers::read::UnmatchedRecords;
 use waybill_store::rows::owed::{self, LookedUpRow};
 
 use super::keys;
-use super::records::record_in_force;
+use super::ledgers::active_ledger;
 use crate::error::OperationError;
 use crate::text::words::grouped;
 
@@ -21,7 +21,7 @@ pub async fn look_up(
     typed: &[String],
     key_file: Option<&str>,
 ) -> Result<Vec<LookedUpRow>, OperationError> {
-    let record = record_in_force(pool, tenant, destination, query).await?;
+    let record = active_ledger(pool, tenant, destination, query).await?;
     let named = keys::read(&record.row_key, typed, key_file)?;
     if !(1..=MOST_KEYS).contains(&named.len()) {
         return Err(OperationError::invalid(format!(

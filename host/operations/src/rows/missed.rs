@@ -4,9 +4,9 @@ use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::schedule::PERIOD;
 use waybill_rules::verbs::Rows;
 use waybill_store::Pool;
-use waybill_store::rows::{decisions, records};
+use waybill_store::rows::{decisions, ledgers};
 
-use super::records::{active_ledgers_of, unanswered};
+use super::ledgers::{active_ledgers_of, unanswered};
 use crate::error::OperationError;
 use crate::verbs::wording;
 
@@ -28,7 +28,7 @@ impl MissedRows {
         DestinationId(destination): DestinationId,
         sends: bool,
     ) -> Result<Self, OperationError> {
-        if let Some(wait) = records::wait_of(pool, destination).await? {
+        if let Some(wait) = ledgers::wait_of(pool, destination).await? {
             return Err(unanswered(pool, destination, wait).await?);
         }
         active_ledgers_of(pool, tenant, DestinationId(destination), None).await?;

@@ -13,7 +13,7 @@ use waybill_rules::verbs::{Effect, Plan, Step};
 use waybill_source::RowSecret;
 use waybill_store::answers::read::{self, RowVerdict};
 use waybill_store::answers::summaries::Standing;
-use waybill_store::rows::records::{self, Record};
+use waybill_store::rows::ledgers::{self, Ledger};
 use waybill_store::rows::search::{self, InvalidRow};
 use waybill_store::{self as store, Pool};
 use waybill_uploads::Uploads;
@@ -60,10 +60,10 @@ impl ProblemRows {
         let next = (items.len() > most.into()).then(|| end.to_string());
         items.truncate(most.into());
         let invalid = if skip == 0 { search::invalid_rows(pool, job.id).await? } else { Vec::new() };
-        let records = records::of_tenant(pool, TenantId(job.tenant), Some(job.destination)).await?;
+        let ledgers = ledgers::of_tenant(pool, TenantId(job.tenant), Some(job.destination)).await?;
         let wanted = items.iter().filter_map(|row| row.id).collect();
-        let values = values::kept(pool, uploads, job.id, &records, &wanted).await?;
-        let keys = true_keys(&records, &items);
+        let values = values::kept(pool, uploads, job.id, &ledgers, &wanted).await?;
+        let keys = true_keys(&ledgers, &items);
         Ok(Self { items, next, invalid, values, keys, destination: job.destination })
     }
 
@@ -99,8 +99,8 @@ pub(super) fn allows_decision_by_row(file: Option<&Standing>) -> bool {
 }
 
 /// A partner may identify a row by a label or a line number. That counts as its key only if it hashes to the row's id.
-pub(super) fn true_keys(records: &[Record], rows: &[RowVerdict]) -> BTreeMap<Uuid, Key> {
-    let secrets: Vec<_> = records.iter().map(|record| RowSecret::new(&record.secret.0)).collect();
+pub(super) fn true_keys(ledgers: &[Ledger], rows: &[RowVerdict]) -> BTreeMap<Uuid, Key> {
+    let secrets: Vec<_> = ledgers.iter().map(|ledger| RowSecret::new(&ledger.secret.0)).collect();
     let key_of = |row: &RowVerdict| {
         let (id, mut words) = (row.id?, row.row_key.iter().chain(&row.key));
         Some((id, words.find(|words| secrets.iter().any(|secret| id_of(secret, words) == id))?.clone()))

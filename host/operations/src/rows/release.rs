@@ -10,11 +10,11 @@ use waybill_rules::rows::RowRules;
 use waybill_rules::verbs::obstacle_to_marking;
 use waybill_store::Pool;
 use waybill_store::rows::decisions;
+use waybill_store::rows::ledgers::{self, Fate, JobWithRow};
 use waybill_store::rows::owed::{self, WhyOwed};
-use waybill_store::rows::records::{self, Fate, JobWithRow};
 
 use super::keys::{self, Key, SPELLING, some_of};
-use super::records::{active_ledgers_of, record_in_force};
+use super::ledgers::{active_ledger, active_ledgers_of};
 use super::refused;
 use crate::actions::action::{Action, JobRef};
 use crate::actions::message::Message;
@@ -130,7 +130,7 @@ pub async fn release(pool: &Pool, request: ReleaseRequest<'_>) -> Result<Release
             }
         }
         (None, false) => {
-            let record = record_in_force(pool, TenantId(tenant), DestinationId(destination), query).await?;
+            let record = active_ledger(pool, TenantId(tenant), DestinationId(destination), query).await?;
             let (named, digests): (Vec<_>, Vec<_>) =
                 keys::named_rows(pool, &record, request.keys, request.key_file).await?.into_iter().unzip();
             let mut withheld = withheld(pool, tenant, &[], &digests, &mut answer).await?;
@@ -213,7 +213,7 @@ async fn withheld(
 ) -> Result<HashSet<Uuid>, OperationError> {
     let mut withheld = HashSet::new();
     for chunk in digests.chunks(CHUNK_KEYS) {
-        for entry in records::entries(pool, chunk).await?.into_iter().filter(|entry| entry.release.is_none()) {
+        for entry in ledgers::entries(pool, chunk).await?.into_iter().filter(|entry| entry.release.is_none()) {
             if entry.skip.is_some() && files.is_empty() {
                 withheld.insert(entry.key);
             }

@@ -8,10 +8,10 @@ use waybill_rules::job::model::Job;
 use waybill_rules::verbs::Plan;
 use waybill_store::Pool;
 use waybill_store::rows::decisions;
-use waybill_store::rows::records::Record;
+use waybill_store::rows::ledgers::Ledger;
 
 use super::keys::{self, Key, SPELLING};
-use super::records::active_ledgers_of;
+use super::ledgers::active_ledgers_of;
 use crate::actions::action::{Action, JobRef};
 use crate::actions::message::Message;
 use crate::error::OperationError;
@@ -22,7 +22,7 @@ pub const MOST_SELECTED: usize = 10_000;
 pub struct Selection {
     /// Each row's key if it was named by that, and the id that it would have in each of the destination's ledgers.
     rows: Vec<(Option<Key>, Vec<Uuid>)>,
-    records: Vec<Record>,
+    ledgers: Vec<Ledger>,
 }
 
 impl Selection {
@@ -43,9 +43,9 @@ impl Selection {
                 "the list of keys is empty, so nothing was done; to decide about the whole delivery, leave out `keys`",
             ));
         }
-        let records = active_ledgers_of(pool, TenantId(job.tenant), DestinationId(job.destination), None).await?;
+        let ledgers = active_ledgers_of(pool, TenantId(job.tenant), DestinationId(job.destination), None).await?;
         // With several queries, the keys are read as those of the first one that they fit.
-        let mut readings = records.iter().map(|record| keys::read(&record.row_key, typed, key_file));
+        let mut readings = ledgers.iter().map(|ledger| keys::read(&ledger.row_key, typed, key_file));
         let mut named = match (readings.next(), readings.find(Result::is_ok)) {
             (Some(Err(_)), Some(fitting)) | (Some(fitting), _) => fitting?,
             (None, _) => Vec::new(),
@@ -59,12 +59,12 @@ impl Selection {
             let most = grouped(MOST_SELECTED as u64);
             return Err(OperationError::invalid(format!("select between 1 and {most} rows")));
         }
-        for record in &records {
-            for ((_, ids), (_, id)) in rows.iter_mut().zip(keys::resolve(pool, record, named.clone()).await?) {
+        for ledger in &ledgers {
+            for ((_, ids), (_, id)) in rows.iter_mut().zip(keys::resolve(pool, ledger, named.clone()).await?) {
                 ids.push(id);
             }
         }
-        Ok(Some(Self { rows, records }))
+        Ok(Some(Self { rows, ledgers }))
     }
 
     pub fn ids(&self) -> Vec<Uuid> {
@@ -104,8 +104,8 @@ impl Selection {
         let known = keys::known(pool, &self.ids()).await?;
         let unknown = self.rows.iter().filter(|(_, ids)| !ids.iter().any(|id| known.contains(id)));
         if let unknown @ [_, ..] = unknown.filter_map(|(key, _)| key.clone()).collect::<Vec<_>>().as_slice() {
-            let (quoted, suggestion) = (keys::quoted(unknown), keys::suggestion(pool, &self.records, unknown).await?);
-            let columns: Vec<_> = self.records.iter().map(|record| record.row_key.join(" and ")).collect();
+            let (quoted, suggestion) = (keys::quoted(unknown), keys::suggestion(pool, &self.ledgers, unknown).await?);
+            let columns: Vec<_> = self.ledgers.iter().map(|ledger| ledger.row_key.join(" and ")).collect();
             let text = format!(
                 "The ledger has no row with the key {quoted}.{suggestion} A key is the value of {}. {SPELLING}",
                 columns.join(", or of ")

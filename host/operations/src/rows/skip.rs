@@ -12,10 +12,10 @@ use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::rows::{RowsWait, SendRule};
 use waybill_spool::Spool;
 use waybill_store::Pool;
-use waybill_store::rows::{change, records};
+use waybill_store::rows::{change, ledgers};
 
 use super::keys::{SPELLING, named_rows, quoted};
-use super::records::{held, record_in_force, unanswered};
+use super::ledgers::{active_ledger, held, unanswered};
 use crate::actions::action::Input;
 use crate::actions::message::Message;
 use crate::error::{OperationError, RefusalKind};
@@ -77,8 +77,8 @@ pub struct SkippedRows {
 
 impl SkippedRows {
     /// Replaces the digests with the keys, from the file that the person has given.
-    pub async fn name_keys(&mut self, pool: &Pool, record: &records::Record, file: &str) -> Result<(), OperationError> {
-        let named = named_rows(pool, record, &[], Some(file)).await?;
+    pub async fn name_keys(&mut self, pool: &Pool, ledger: &ledgers::Ledger, file: &str) -> Result<(), OperationError> {
+        let named = named_rows(pool, ledger, &[], Some(file)).await?;
         [self.unknown_keys, self.misspelt_keys] = self.key_digests.take().unwrap_or_default().map(|digests| {
             let digests: HashSet<_> = digests.into_iter().collect();
             named.iter().filter(|(_, digest)| digests.contains(digest)).map(|(key, _)| key.clone()).collect()
@@ -166,16 +166,16 @@ pub async fn skip(pool: &Pool, destination: &Destination, request: SkipRequest) 
     let SkipRequest { query, mut scope, only, decision, within, all, anyway } = request;
     let [start, end] = waybill_rules::schedule::PERIOD;
     let has_own_end = scope.contains_key(end);
-    let record =
-        record_in_force(pool, TenantId(destination.tenant), DestinationId(destination.id), query.as_deref()).await?;
+    let ledger =
+        active_ledger(pool, TenantId(destination.tenant), DestinationId(destination.id), query.as_deref()).await?;
     // The period of a first file that waits lies before that of the next run, and its rows are meant too.
     let change = change::read(pool, destination.id).await?;
-    let first_rows = change.as_ref().filter(|change| change.query == record.query).and_then(|change| change.first_rows);
+    let first_rows = change.as_ref().filter(|change| change.query == ledger.query).and_then(|change| change.first_rows);
     if let Some(earlier) = change.and_then(|change| change.period_start)
         && destination
             .version()
             .query_parameters
-            .get(&record.query)
+            .get(&ledger.query)
             .is_some_and(|used| used.iter().any(|name| name == start))
     {
         scope.entry(start.to_owned()).or_insert(earlier);
@@ -186,7 +186,7 @@ pub async fn skip(pool: &Pool, destination: &Destination, request: SkipRequest) 
         *end = destination.rules.time_zone.clone().unwrap_or_default().rfc_3339(waybill_store::clock(pool).await?);
     }
     let version = destination.version();
-    let used: Vec<_> = version.query_parameters.get(&record.query).into_iter().flatten().map(String::as_str).collect();
+    let used: Vec<_> = version.query_parameters.get(&ledger.query).into_iter().flatten().map(String::as_str).collect();
     let required = version.required_parameters.iter().flatten().filter(|name| used.contains(&name.as_str()));
     let required: Vec<_> = required.cloned().collect();
     require_parameters(&scope.clone().into_iter().collect(), &required, &version.typed_parameters)?;
@@ -195,7 +195,7 @@ pub async fn skip(pool: &Pool, destination: &Destination, request: SkipRequest) 
     let spool = Spool::open(&std::env::temp_dir()).map_err(|error| {
         OperationError::refused(RefusalKind::Unavailable, "Unavailable", Message::new(error.to_string()))
     })?;
-    let wait = records::wait_of(pool, destination.id).await?;
+    let wait = ledgers::wait_of(pool, destination.id).await?;
     if let Some(question) = wait.filter(|wait| wait.is_question()) {
         return Err(unanswered(pool, destination.id, question).await?);
     }
@@ -211,19 +211,19 @@ pub async fn skip(pool: &Pool, destination: &Destination, request: SkipRequest) 
         return Err(OperationError::conflict("KeysNeeded", Message::new(text)));
     }
     let (dry_run, has_keys) = (decision.is_none(), only.is_some());
-    let skip = Skip { destination, record: &record, scope: &scope, only, decision, within, anyway };
+    let skip = Skip { destination, ledger: &ledger, scope: &scope, only, decision, within, anyway };
     let counts = Box::pin(skip.run(pool, &spool)).await.map_err(|error| not_skipped(error, within))?;
-    let misspelt = if anyway || record.send == SendRule::All { Vec::new() } else { counts.unknown.clone() };
+    let misspelt = if anyway || ledger.send == SendRule::All { Vec::new() } else { counts.unknown.clone() };
     let rows_wait = if dry_run {
         let remaining = wait.filter(|wait| *wait != RowsWait::FirstFile);
         remaining.or((!misspelt.is_empty()).then_some(RowsWait::EarlierFiles))
     } else {
-        records::wait_of(pool, destination.id).await?
+        ledgers::wait_of(pool, destination.id).await?
     };
     Ok(SkippedRows {
         destination: destination.id,
-        query: record.query,
-        send: record.send,
+        query: ledger.query,
+        send: ledger.send,
         dry_run,
         scope,
         skipped: counts.recorded,

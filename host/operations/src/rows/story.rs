@@ -14,8 +14,8 @@ use waybill_store::Timestamp;
 use waybill_store::answers::read::VerdictOfRow;
 use waybill_store::answers::summaries::{SilenceState, Standing};
 use waybill_store::decisions::{Decision, DecisionKind};
+use waybill_store::rows::ledgers::JobWithRow;
 use waybill_store::rows::owed::{RowStanding, WhyOwed};
-use waybill_store::rows::records::JobWithRow;
 use waybill_store::rows::search::{RowFacts, RowFinding};
 
 use super::history::{RowEvent, RowState, doubt_in_words, result_in_words};

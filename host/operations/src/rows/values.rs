@@ -12,9 +12,9 @@ use waybill_rows::RowValues;
 use waybill_rules::answers::AnswerResult;
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::rows::RowRules;
+use waybill_store::rows::ledgers::{self, Ledger};
 use waybill_store::rows::lists::{self, RowInLedger};
 use waybill_store::rows::owed::WhyOwed;
-use waybill_store::rows::records::{self, Record};
 use waybill_store::rows::search;
 use waybill_store::{self as store, Pool};
 use waybill_uploads::Uploads;
@@ -47,14 +47,14 @@ impl CurrentValues {
         (scope, search): (Option<&Value>, Option<&str>),
         within: Duration,
     ) -> Result<Self, OperationError> {
-        let records = records::of_tenant(pool, TenantId(destination.tenant), Some(destination.id)).await?;
+        let ledgers = ledgers::of_tenant(pool, TenantId(destination.tenant), Some(destination.id)).await?;
         let mut all = Self { is_restricted: lists::hides_values(pool, destination.id).await?, ..Self::default() };
-        let ids = if all.is_restricted { &rows_to_name(pool, &records, ids, search).await? } else { ids };
+        let ids = if all.is_restricted { &rows_to_name(pool, &ledgers, ids, search).await? } else { ids };
         let until = tokio::time::Instant::now() + within;
         for wanted in search::by_ledger(pool, ids).await? {
-            let Some(record) = records.iter().find(|one| one.id == wanted.record && !one.is_retired) else { continue };
+            let Some(ledger) = ledgers.iter().find(|one| one.id == wanted.ledger && !one.is_retired) else { continue };
             let scope = scope.or(wanted.scope.as_ref()).unwrap_or(&Value::Null);
-            match tokio::time::timeout_at(until, RowValues::current(destination, record, scope, &wanted)).await {
+            match tokio::time::timeout_at(until, RowValues::current(destination, ledger, scope, &wanted)).await {
                 Ok(Ok(values)) => all.add(values),
                 Ok(Err(error)) => all.why_incomplete = Some(crate::text::words::sentence(&error.to_string())),
                 Err(_) => {
@@ -96,13 +96,13 @@ pub(super) fn needs_naming(row: &RowInLedger) -> bool {
 /// Those of the rows that need naming, or that a search for this text finds.
 async fn rows_to_name(
     pool: &Pool,
-    records: &[Record],
+    ledgers: &[Ledger],
     ids: &[Uuid],
     search: Option<&str>,
 ) -> Result<Vec<Uuid>, OperationError> {
     let mut found = HashSet::new();
     if let Some(text) = search {
-        found.extend(matching::of_text(pool, records, text).await?.rows.iter().map(|one| one.id));
+        found.extend(matching::of_text(pool, ledgers, text).await?.rows.iter().map(|one| one.id));
     }
     let rows = lists::describe(pool, ids).await?;
     Ok(rows.iter().filter(|row| needs_naming(row) || found.contains(&row.id)).map(|row| row.id).collect())
@@ -113,7 +113,7 @@ pub(super) async fn kept(
     pool: &Pool,
     uploads: &Uploads,
     job: Uuid,
-    records: &[Record],
+    ledgers: &[Ledger],
     wanted: &HashSet<Uuid>,
 ) -> Result<Vec<RowValues>, OperationError> {
     let tables = if wanted.is_empty() { Vec::new() } else { kept::rows_of_delivery(pool, uploads, job).await? };
@@ -122,9 +122,9 @@ pub(super) async fn kept(
     let terms = store::registered_terms(pool, TenantId(job.tenant), DestinationId(job.destination)).await?;
     let rules = terms.map(|terms| RowRules::from_stored(&terms.rules)).transpose()?.unwrap_or_default();
     let mut all = Vec::new();
-    for record in records.iter().filter(|record| record.destination == job.destination) {
-        let own = tables.iter().filter(|table| table.query == record.query);
-        all.extend(own.map(|table| RowValues::kept(record, rules.queries.get(&record.query), table, wanted)));
+    for ledger in ledgers.iter().filter(|ledger| ledger.destination == job.destination) {
+        let own = tables.iter().filter(|table| table.query == ledger.query);
+        all.extend(own.map(|table| RowValues::kept(ledger, rules.queries.get(&ledger.query), table, wanted)));
     }
     all.retain(|values| !values.rows.is_empty());
     Ok(all)

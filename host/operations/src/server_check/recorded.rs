@@ -87,7 +87,7 @@ pub async fn cannot_overwrite(
     tenant: TenantId,
     DestinationId(destination): DestinationId,
 ) -> Result<Option<String>, OperationError> {
-    let Some(agreement) = store::agreement_in_force(pool, tenant, DestinationId(destination)).await? else {
+    let Some(agreement) = store::active_agreement(pool, tenant, DestinationId(destination)).await? else {
         return Ok(None);
     };
     let Some(checked) = &agreement.checked else { return Ok(None) };
@@ -123,7 +123,7 @@ pub async fn agreeing_check(
     pool: &Pool,
     TenantId(tenant): TenantId,
     DestinationId(destination): DestinationId,
-    agreement: &store::AgreementInForce,
+    agreement: &store::ActiveAgreement,
 ) -> Result<Option<Uuid>, OperationError> {
     let contract: Contract = serde_json::from_value(agreement.contract.clone())?;
     let names: NamePatterns = serde_json::from_value(agreement.manifest.get("names").cloned().unwrap_or_default())?;

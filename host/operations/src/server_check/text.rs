@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use waybill_bundle::Manifest;
 use waybill_plugin::Destination;
 use waybill_remote::contradictions;
+use waybill_rules::ids::{DestinationId, TenantId};
 
 use super::recorded::findings_text;
 use super::run::{CheckReport, not_asked, waits};
@@ -12,7 +13,7 @@ use crate::text::words::counted;
 
 pub fn in_words(report: &CheckReport, destination: &Destination, manifest: &Manifest) -> String {
     let (state, account) = (report.state.as_ref(), destination.account());
-    let own = report.names.destination_of(destination.tenant, destination.id);
+    let own = report.names.destination_of(TenantId(destination.tenant), DestinationId(destination.id));
     let mut lines = vec![format!("{} · {} · {account}", manifest.partner, destination.name)];
     if let Some(server) = &report.server {
         lines.push(format!("  {:11}  {}", "server", server.banner));

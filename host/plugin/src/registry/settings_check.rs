@@ -21,7 +21,7 @@ use crate::sandbox::measure::Meter;
 use waybill_bundle::{BundleFault, DocumentTexts, Member, Part};
 
 /// The name of a setting, and what is wrong with it.
-type SettingFault = (String, String);
+type SettingError = (String, String);
 
 pub(crate) async fn check(mut bundle: Bundle, texts: &DocumentTexts) -> Result<Bundle, BundleFault> {
     reader_check::check(&mut bundle, texts).await?;
@@ -196,7 +196,7 @@ async fn declared(
 }
 
 /// Checks a destination's settings. Where there are members, `try_member` checks those of the builders.
-async fn try_settings(bundle: &Bundle, destination: &Destination) -> Result<(), SettingFault> {
+async fn try_settings(bundle: &Bundle, destination: &Destination) -> Result<(), SettingError> {
     for (name, value) in &destination.settings {
         bundle.setting_fault(name, value).map_or(Ok(()), |what| Err((name.clone(), what)))?;
     }
@@ -226,7 +226,7 @@ async fn try_settings(bundle: &Bundle, destination: &Destination) -> Result<(), 
 }
 
 /// Checks the settings that a member gets at this destination.
-async fn try_member(bundle: &Bundle, destination: &Destination, member: &Member) -> Result<(), SettingFault> {
+async fn try_member(bundle: &Bundle, destination: &Destination, member: &Member) -> Result<(), SettingError> {
     let mut own = destination.for_member(member);
     own.part = member.name.has("part").then_some(1);
     check_zip_entry(&own)?;
@@ -241,21 +241,21 @@ async fn try_member(bundle: &Bundle, destination: &Destination, member: &Member)
     try_plugin(bundle, Configurable::Builder(Arc::clone(&builder.world)), &own).await
 }
 
-fn check_zip_entry(destination: &Destination) -> Result<(), SettingFault> {
+fn check_zip_entry(destination: &Destination) -> Result<(), SettingError> {
     if destination.zips() {
         entry_name(destination.setting("zip_entry"), "name").map_err(|what| ("zip_entry".to_owned(), what))?;
     }
     Ok(())
 }
 
-fn require<'a>(destination: &Destination, mut names: impl Iterator<Item = &'a str>) -> Result<(), SettingFault> {
+fn require<'a>(destination: &Destination, mut names: impl Iterator<Item = &'a str>) -> Result<(), SettingError> {
     let Some(name) = names.find(|name| destination.setting(name).is_none_or(str::is_empty)) else { return Ok(()) };
     let what =
         format!("the setting {name:?} is missing: set it in the manifest's [options] or in the destination's settings");
     Err((name.to_owned(), what))
 }
 
-async fn try_plugin(bundle: &Bundle, plugin: Configurable, destination: &Destination) -> Result<(), SettingFault> {
+async fn try_plugin(bundle: &Bundle, plugin: Configurable, destination: &Destination) -> Result<(), SettingError> {
     let numbered = destination.for_job(JobInputs::numbered(destination.rules.serial.map(|serial| serial.first.into())));
     let job = plugin_job(&numbered, &sample_job(destination)).map_err(|error| (String::new(), error.to_string()))?;
     let called = run(store(bundle, "check"), BOUNDS, |mut store| async move {

@@ -11,13 +11,13 @@ const ONLY_REGION: &str = "us-east-1";
 
 /// An error in the settings, and the key at whose line it is reported.
 #[derive(Debug)]
-pub struct SettingFault {
+pub struct SettingError {
     /// A key within a table or a list is written with dots, as in `jump.host_keys.0`. It is empty if a key is missing.
     pub key: String,
     pub what: String,
 }
 
-impl SettingFault {
+impl SettingError {
     pub(crate) fn new(key: &str, what: impl Into<String>) -> Self {
         Self { key: key.to_owned(), what: what.into() }
     }
@@ -63,9 +63,9 @@ pub struct WrittenProxy<'a> {
 
 impl WrittenBucket<'_> {
     /// Relative paths start at `directory`.
-    pub fn endpoint(&self, directory: &Path) -> Result<ObjectsEndpoint, SettingFault> {
+    pub fn endpoint(&self, directory: &Path) -> Result<ObjectsEndpoint, SettingError> {
         let region = self.region.or(self.store.map(|_| ONLY_REGION)).ok_or_else(|| {
-            SettingFault::new(
+            SettingError::new(
                 "bucket",
                 "`region` is missing: set the bucket's AWS region, or `store` for another provider",
             )
@@ -73,27 +73,27 @@ impl WrittenBucket<'_> {
         let address = match self.store {
             None => StoreAddress::of_region(region),
             Some(store) => {
-                StoreAddress::parse(store).map_err(|what| SettingFault::new("store", format!("`store` {what}")))?
+                StoreAddress::parse(store).map_err(|what| SettingError::new("store", format!("`store` {what}")))?
             }
         };
         let key = |name: &str, written: WrittenSecret<'_>| match (written.file, written.variable) {
             // With a role, the keys are never read.
             (None, None) if self.role.is_some() => Ok(SecretRef::StoreKeyEnv(String::new())),
-            _ if self.role.is_some() => Err(SettingFault::new("role", "keep either `role` or the keys")),
+            _ if self.role.is_some() => Err(SettingError::new("role", "keep either `role` or the keys")),
             (Some(path), None) => Ok(SecretRef::StoreKeyFile(directory.join(path))),
             (None, Some(variable)) => Ok(SecretRef::StoreKeyEnv(variable.to_owned())),
-            (None, None) => Err(SettingFault::new(
+            (None, None) => Err(SettingError::new(
                 "bucket",
                 format!("the {name} key is missing: set {name}_key_file or {name}_key_env"),
             )),
-            (Some(_), Some(_)) => Err(SettingFault::new(
+            (Some(_), Some(_)) => Err(SettingError::new(
                 "bucket",
                 format!("there are two {name} keys: keep either {name}_key_file or {name}_key_env"),
             )),
         };
         let (access_key, secret_key) = (key("access", self.access_key)?, key("secret", self.secret_key)?);
         if self.ca_file.is_some() && !address.secure {
-            return Err(SettingFault::new(
+            return Err(SettingError::new(
                 "ca_file",
                 "`ca_file` is only for a store with an `https://` address; remove it",
             ));
@@ -110,7 +110,7 @@ impl WrittenBucket<'_> {
     }
 
     /// Relative paths start at `directory`.
-    pub fn options(&self, directory: &Path) -> Result<BucketOptions, SettingFault> {
+    pub fn options(&self, directory: &Path) -> Result<BucketOptions, SettingError> {
         const ACLS: &[&str] = &["bucket-owner-full-control", "bucket-owner-read", "private"];
         let encryption = self.encryption.or(self.kms_key.map(|_| "aws:kms"));
         let mut headers = Vec::new();
@@ -122,16 +122,16 @@ impl WrittenBucket<'_> {
         ] {
             let Some(value) = value else { continue };
             if !choices.is_empty() && !choices.contains(&value) {
-                return Err(SettingFault::new(key, format!("`{key}` must be one of {}", choices.join(", "))));
+                return Err(SettingError::new(key, format!("`{key}` must be one of {}", choices.join(", "))));
             }
             if !value.is_ascii() || value.contains(char::is_control) {
-                return Err(SettingFault::new(key, format!("`{key}` must be one line of ASCII")));
+                return Err(SettingError::new(key, format!("`{key}` must be one line of ASCII")));
             }
             headers.push((header, value.to_owned()));
         }
         let session_token = self.session_token.password("session_token", directory)?;
         if session_token.is_some() && self.role.is_some() {
-            return Err(SettingFault::new("role", "keep either `role` or the session token"));
+            return Err(SettingError::new("role", "keep either `role` or the session token"));
         }
         Ok(BucketOptions {
             role: self.role,
@@ -144,8 +144,8 @@ impl WrittenBucket<'_> {
 
 impl WrittenProxy<'_> {
     /// Relative paths start at `directory`.
-    pub fn read(&self, directory: &Path) -> Result<Option<Proxy>, SettingFault> {
-        let wrong = |what| SettingFault::new("proxy", format!("`proxy` {what}"));
+    pub fn read(&self, directory: &Path) -> Result<Option<Proxy>, SettingError> {
+        let wrong = |what| SettingError::new("proxy", format!("`proxy` {what}"));
         let password = self.password.password("proxy_password", directory)?;
         match (self.address.map(parse_proxy).transpose().map_err(wrong)?, password) {
             (None, None) => Ok(None),
@@ -165,12 +165,12 @@ impl<'a> WrittenSecret<'a> {
     }
 
     /// `name` is the keys' name without `_file` and `_env`. A relative path starts at `directory`.
-    pub fn password(self, name: &str, directory: &Path) -> Result<Option<SecretRef>, SettingFault> {
+    pub fn password(self, name: &str, directory: &Path) -> Result<Option<SecretRef>, SettingError> {
         self.one(name, |file| SecretRef::PasswordFile(directory.join(file)), SecretRef::PasswordEnv)
     }
 
     /// Like [`Self::password`], for a private key.
-    pub fn key(self, name: &str, directory: &Path) -> Result<Option<SecretRef>, SettingFault> {
+    pub fn key(self, name: &str, directory: &Path) -> Result<Option<SecretRef>, SettingError> {
         self.one(name, |file| SecretRef::KeyFile(directory.join(file)), SecretRef::KeyEnv)
     }
 
@@ -179,9 +179,9 @@ impl<'a> WrittenSecret<'a> {
         name: &str,
         in_file: impl FnOnce(&Path) -> SecretRef,
         in_variable: fn(String) -> SecretRef,
-    ) -> Result<Option<SecretRef>, SettingFault> {
+    ) -> Result<Option<SecretRef>, SettingError> {
         if self.file.is_some() && self.variable.is_some() {
-            return Err(SettingFault::new(&format!("{name}_env"), format!("keep either {name}_file or {name}_env")));
+            return Err(SettingError::new(&format!("{name}_env"), format!("keep either {name}_file or {name}_env")));
         }
         Ok(self.file.map(in_file).or_else(|| self.variable.map(str::to_owned).map(in_variable)))
     }

@@ -13,7 +13,7 @@ use super::container::Container;
 use super::credential::Credential;
 use crate::account::endpoint::SecretRef;
 use crate::account::store_address::StoreAddress;
-use crate::account::written::{SettingFault, WrittenProxy, WrittenSecret};
+use crate::account::written::{SettingError, WrittenProxy, WrittenSecret};
 use crate::error::ConnectError;
 use crate::objects::client::StoreRoute;
 use crate::objects::parts::PartSize;
@@ -48,8 +48,8 @@ impl Settings for WrittenContainer {
     const CHOSEN_BY: &'static str = "container";
     const IN_WORDS: &'static str = "a container of Azure Blob Storage";
 
-    fn check(self, bundle: &Path) -> Result<Arc<dyn Connector>, SettingFault> {
-        let refuse = |key: &str, what: &str| Err(SettingFault::new(key, format!("`{key}` {what}")));
+    fn check(self, bundle: &Path) -> Result<Arc<dyn Connector>, SettingError> {
+        let refuse = |key: &str, what: &str| Err(SettingError::new(key, format!("`{key}` {what}")));
         let account = required_text("account", self.account.as_deref())?;
         if !is_name(&account, 3..=24) || account.contains('-') {
             return refuse("account", "must be just the storage account's name: 3 to 24 lowercase letters and digits");
@@ -89,7 +89,7 @@ impl Settings for WrittenContainer {
 }
 
 impl WrittenContainer {
-    fn credential(&self, bundle: &Path) -> Result<Credential, SettingFault> {
+    fn credential(&self, bundle: &Path) -> Result<Credential, SettingError> {
         let in_file = |path: &PathBuf| SecretRef::StoreKeyFile(bundle.join(path));
         let given = [
             self.sas_token_file.as_ref().map(in_file).map(Credential::SasToken),
@@ -100,7 +100,7 @@ impl WrittenContainer {
         let mut given = given.into_iter().flatten();
         given.next().filter(|_| given.next().is_none()).ok_or_else(|| {
             let what = "set exactly one of sas_token_file, sas_token_env, account_key_file and account_key_env";
-            SettingFault::new("container", what)
+            SettingError::new("container", what)
         })
     }
 }
@@ -110,12 +110,12 @@ fn is_name(text: &str, length: RangeInclusive<usize>) -> bool {
 }
 
 /// The address and the URL of an account's blob service. An emulator has the account's name as its path.
-fn service(store: Option<&str>, account: &str) -> Result<(StoreAddress, String), SettingFault> {
+fn service(store: Option<&str>, account: &str) -> Result<(StoreAddress, String), SettingError> {
     let public = format!("https://{account}.blob.core.windows.net");
     let store = store.unwrap_or(&public).trim_end_matches('/');
     let origin = store.strip_suffix(&format!("/{account}")).filter(|origin| !origin.ends_with('/'));
     let address = StoreAddress::parse(origin.unwrap_or(store)).map_err(|what| {
-        SettingFault::new("store", format!("`store` {what}; only the account's name may follow, as a path"))
+        SettingError::new("store", format!("`store` {what}; only the account's name may follow, as a path"))
     })?;
     let url = origin.map_or_else(|| address.to_string(), |_| format!("{address}/{account}"));
     Ok((address, url))

@@ -10,7 +10,7 @@ use waybill_rules::job::names::check_name;
 use super::session::Session;
 use crate::account::access::Access;
 use crate::account::endpoint::{DirectoryEndpoint, Endpoint};
-use crate::account::written::SettingFault;
+use crate::account::written::SettingError;
 use crate::error::ConnectError;
 use crate::transport::connector::{AccountFacts, Connector};
 use crate::transport::limits::SessionLimits;
@@ -28,16 +28,16 @@ impl Settings for WrittenDirectory {
     const CHOSEN_BY: &'static str = "path";
     const IN_WORDS: &'static str = "a directory on this machine";
 
-    fn check(self, _: &Path) -> Result<Arc<dyn Connector>, SettingFault> {
+    fn check(self, _: &Path) -> Result<Arc<dyn Connector>, SettingError> {
         let Self { path, marker } = self;
         if !path.is_absolute() {
-            return Err(SettingFault::new(
+            return Err(SettingError::new(
                 "path",
                 "`path` must be absolute, and lead to the same directory on every host that serves this destination",
             ));
         }
         if marker.as_ref().is_some_and(|marker| check_name(marker).is_err()) {
-            return Err(SettingFault::new("marker", "`marker` must be the name of a file in the directory"));
+            return Err(SettingError::new("marker", "`marker` must be the name of a file in the directory"));
         }
         Ok(Arc::new(DirectoryEndpoint { path, marker }))
     }

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::account::{FtpsAccount, FtpsServer};
 use super::session::Session;
 use super::tls::certificate_pin;
-use crate::account::written::{SettingFault, WrittenProxy, WrittenSecret};
+use crate::account::written::{SettingError, WrittenProxy, WrittenSecret};
 use crate::error::ConnectError;
 use crate::transport::connector::{AccountFacts, AccountKey, AccountKeyPurpose, Connector, Login};
 use crate::transport::limits::SessionLimits;
@@ -38,14 +38,14 @@ impl Settings for WrittenFtps {
     const CHOSEN_BY: &'static str = "ftps_host";
     const IN_WORDS: &'static str = "an FTPS server";
 
-    fn check(self, bundle: &Path) -> Result<Arc<dyn Connector>, SettingFault> {
+    fn check(self, bundle: &Path) -> Result<Arc<dyn Connector>, SettingError> {
         let host = host_name("ftps_host", Some(&self.ftps_host))?;
         if self.port == Some(0) {
-            return Err(SettingFault::new("port", "0 is not a valid port; FTPS uses 21, or 990 with `implicit_tls`"));
+            return Err(SettingError::new("port", "0 is not a valid port; FTPS uses 21, or 990 with `implicit_tls`"));
         }
         let user = required_text("user", self.user.as_deref())?;
         let password = WrittenSecret::new(self.password_file.as_deref(), self.password_env.as_deref());
-        let no_password = || SettingFault::new("user", "there is no way to log in: set password_file or password_env");
+        let no_password = || SettingError::new("user", "there is no way to log in: set password_file or password_env");
         let password = password.password("password", bundle)?.ok_or_else(no_password)?;
         let directory = required_text("directory", self.directory.as_deref())?;
         let of_proxy = WrittenSecret::new(self.proxy_password_file.as_deref(), self.proxy_password_env.as_deref());
@@ -62,19 +62,19 @@ impl Settings for WrittenFtps {
 }
 
 impl WrittenFtps {
-    fn pins(&self) -> Result<Vec<String>, SettingFault> {
+    fn pins(&self) -> Result<Vec<String>, SettingError> {
         const KEY: &str = "pinned_certificates";
         let Some(written) = &self.pinned_certificates else { return Ok(Vec::new()) };
         if self.ca_file.is_some() {
-            return Err(SettingFault::new("ca_file", format!("keep either `ca_file` or `{KEY}`")));
+            return Err(SettingError::new("ca_file", format!("keep either `ca_file` or `{KEY}`")));
         }
         if written.is_empty() {
             let what =
                 format!("`{KEY}` is empty; add a fingerprint, or remove the key to trust the certificate authorities");
-            return Err(SettingFault::new(KEY, what));
+            return Err(SettingError::new(KEY, what));
         }
         let checked = written.iter().enumerate().map(|(index, pin)| {
-            let fault = |why| SettingFault::new(&format!("{KEY}.{index}"), format!("certificate {} {why}", index + 1));
+            let fault = |why| SettingError::new(&format!("{KEY}.{index}"), format!("certificate {} {why}", index + 1));
             certificate_pin(pin).map_err(fault)
         });
         checked.collect()

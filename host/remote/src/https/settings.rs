@@ -15,7 +15,7 @@ use super::session::Session;
 use super::signing::keys::{self, WrittenKey};
 use crate::account::endpoint::SecretRef;
 use crate::account::store_address::StoreAddress;
-use crate::account::written::{SettingFault, WrittenProxy, WrittenSecret};
+use crate::account::written::{SettingError, WrittenProxy, WrittenSecret};
 use crate::error::ConnectError;
 use crate::transport::asked_wait::AskedWait;
 use crate::transport::connector::{AccountFacts, AccountKey, AccountKeyPurpose, Connector, Login};
@@ -82,15 +82,15 @@ impl Settings for WrittenApi {
     const CHOSEN_BY: &'static str = "url";
     const IN_WORDS: &'static str = "an API";
 
-    fn check(self, bundle: &Path) -> Result<Arc<dyn Connector>, SettingFault> {
+    fn check(self, bundle: &Path) -> Result<Arc<dyn Connector>, SettingError> {
         let url = url("url", self.url.trim_end_matches('/'))?;
         if url.path.contains('?') {
-            return Err(SettingFault::new("url", "`url` has a query; move it to the routes in partner.toml"));
+            return Err(SettingError::new("url", "`url` has a query; move it to the routes in partner.toml"));
         }
         let mut logins = [self.basic(bundle)?, self.token(bundle)?, self.oauth(bundle)?].into_iter().flatten();
         let login = logins.next();
         if logins.next().is_some() {
-            return Err(SettingFault::new(
+            return Err(SettingError::new(
                 "url",
                 "there are two ways to log in: keep one of a user, a token and OAuth; for a further secret header, set second_token_header and second_token_file",
             ));
@@ -106,11 +106,11 @@ impl Settings for WrittenApi {
         let proxy = WrittenProxy { address: self.proxy.as_deref(), password }.read(bundle)?;
         let ca_file = self.ca_file.map(|file| bundle.join(file));
         if !url.origin.secure && (proxy.is_some() || client_certificate.is_some()) {
-            return Err(SettingFault::new("url", "a proxy and a client certificate need a `url` with `https://`"));
+            return Err(SettingError::new("url", "a proxy and a client certificate need a `url` with `https://`"));
         }
         let origins = |key: &str, listed: &[String]| {
             let parsed: Result<Vec<_>, _> = listed.iter().map(|origin| StoreAddress::parse(origin)).collect();
-            parsed.map_err(|what| SettingFault::new(key, format!("each of `{key}` {what}")))
+            parsed.map_err(|what| SettingError::new(key, format!("each of `{key}` {what}")))
         };
         Ok(Arc::new(ApiAccount {
             url,
@@ -129,11 +129,11 @@ impl Settings for WrittenApi {
 }
 
 impl WrittenApi {
-    fn basic(&self, bundle: &Path) -> Result<Option<ApiLogin>, SettingFault> {
+    fn basic(&self, bundle: &Path) -> Result<Option<ApiLogin>, SettingError> {
         let password = WrittenSecret::new(self.password_file.as_deref(), self.password_env.as_deref());
         match (self.user.as_deref(), password.password("password", bundle)?) {
             (None, None) => Ok(None),
-            (Some(user), _) if user.contains(':') => Err(SettingFault::new("user", "`user` must not contain a colon")),
+            (Some(user), _) if user.contains(':') => Err(SettingError::new("user", "`user` must not contain a colon")),
             (user @ Some(_), Some(password)) => {
                 Ok(Some(ApiLogin::Basic { user: required_text("user", user)?, password }))
             }
@@ -141,19 +141,19 @@ impl WrittenApi {
         }
     }
 
-    fn token(&self, bundle: &Path) -> Result<Option<ApiLogin>, SettingFault> {
+    fn token(&self, bundle: &Path) -> Result<Option<ApiLogin>, SettingError> {
         let token =
             WrittenSecret::new(self.token_file.as_deref(), self.token_env.as_deref()).password("token", bundle)?;
         match (token, self.token_header.clone()) {
             (None, Some(_)) if self.oauth_url.is_none() => {
-                Err(SettingFault::new("token_header", "there is no token: set token_file, token_env or `oauth_url`"))
+                Err(SettingError::new("token_header", "there is no token: set token_file, token_env or `oauth_url`"))
             }
             (None, _) => Ok(None),
             (Some(token), header) => Ok(Some(ApiLogin::Token { token, header })),
         }
     }
 
-    fn oauth(&self, bundle: &Path) -> Result<Option<ApiLogin>, SettingFault> {
+    fn oauth(&self, bundle: &Path) -> Result<Option<ApiLogin>, SettingError> {
         let secret = WrittenSecret::new(self.oauth_secret_file.as_deref(), self.oauth_secret_env.as_deref());
         let has_options = self.oauth_scope.is_some()
             || self.oauth_secret_in_body.is_some()
@@ -176,24 +176,24 @@ impl WrittenApi {
                 scope: self.oauth_scope.clone(),
                 secret_in_body: self.oauth_secret_in_body.unwrap_or(false),
             }))),
-            _ => Err(SettingFault::new(
+            _ => Err(SettingError::new(
                 "url",
                 "OAuth needs `oauth_url` and a credential: `oauth_client` with oauth_secret_file or oauth_secret_env, a secret in `oauth_fields` or `oauth_headers`, or `request_keys` for a JWT; add what is missing",
             )),
         }
     }
 
-    fn secret_fields(&self, bundle: &Path) -> Result<BTreeMap<String, SecretRef>, SettingFault> {
+    fn secret_fields(&self, bundle: &Path) -> Result<BTreeMap<String, SecretRef>, SettingError> {
         if let Some(name) = texts_in(&self.oauth_fields).keys().find(|name| SECRET_FIELDS.contains(&name.as_str())) {
             let what = format!(
                 r#"`{name}` would put a secret into this file; move it to a file of its own, and write {name} = {{ file = "PATH" }} (for `partner add`: --oauth-field-file)"#
             );
-            return Err(SettingFault::new("oauth_fields", what));
+            return Err(SettingError::new("oauth_fields", what));
         }
         secrets_in("oauth_fields", &self.oauth_fields, bundle)
     }
 
-    fn token_terms(&self, bundle: &Path) -> Result<TokenTerms, SettingFault> {
+    fn token_terms(&self, bundle: &Path) -> Result<TokenTerms, SettingError> {
         const KEY: &str = "oauth_headers";
         self.token_header.iter().try_for_each(|name| check_header("token_header", name))?;
         let (headers, mut is_json) = (texts_in(&self.oauth_headers), false);
@@ -212,7 +212,7 @@ impl WrittenApi {
             } else {
                 "Content-Type in `oauth_headers` can only be application/json; remove it to send the fields as a form"
             };
-            return Err(SettingFault::new(KEY, what));
+            return Err(SettingError::new(KEY, what));
         }
         Ok(TokenTerms {
             fields: texts_in(&self.oauth_fields),
@@ -223,18 +223,18 @@ impl WrittenApi {
         })
     }
 
-    fn second_token(&self, has_login: bool, bundle: &Path) -> Result<Option<(String, SecretRef)>, SettingFault> {
+    fn second_token(&self, has_login: bool, bundle: &Path) -> Result<Option<(String, SecretRef)>, SettingError> {
         const KEY: &str = "second_token_header";
         let token = WrittenSecret::new(self.second_token_file.as_deref(), self.second_token_env.as_deref());
         let first_header = self.token_header.as_deref().unwrap_or("authorization");
         match (&self.second_token_header, token.password("second_token", bundle)?) {
             (None, None) => Ok(None),
-            (Some(_), Some(_)) if !has_login => Err(SettingFault::new(
+            (Some(_), Some(_)) if !has_login => Err(SettingError::new(
                 KEY,
                 "this is the only secret header, so set `token_header` and token_file instead",
             )),
             (Some(name), Some(_)) if name.eq_ignore_ascii_case(first_header) => {
-                Err(SettingFault::new(KEY, "the login uses this header already; name another"))
+                Err(SettingError::new(KEY, "the login uses this header already; name another"))
             }
             (Some(name), Some(token)) => check_header(KEY, name).map(|()| Some((name.clone(), token))),
             _ => Err(incomplete("a second token", "`second_token_header`", "second_token")),
@@ -255,7 +255,7 @@ fn secrets_in(
     key: &str,
     table: &BTreeMap<String, WrittenField>,
     bundle: &Path,
-) -> Result<BTreeMap<String, SecretRef>, SettingFault> {
+) -> Result<BTreeMap<String, SecretRef>, SettingError> {
     let mut secrets = BTreeMap::new();
     for (name, value) in table {
         let place = match value {
@@ -265,7 +265,7 @@ fn secrets_in(
             WrittenField::Other(_) => {
                 let what =
                     format!(r#"each value of `{key}` must be a text, {{ file = "PATH" }} or {{ env = "NAME" }}"#);
-                return Err(SettingFault::new(key, what));
+                return Err(SettingError::new(key, what));
             }
         };
         secrets.insert(name.clone(), place);
@@ -273,21 +273,21 @@ fn secrets_in(
     Ok(secrets)
 }
 
-fn check_header(key: &str, name: &str) -> Result<(), SettingFault> {
+fn check_header(key: &str, name: &str) -> Result<(), SettingError> {
     let what = match HeaderName::try_from(name) {
         Err(_) => format!("a header in `{key}` must be just the header's name, such as X-Api-Key"),
         Ok(name) if FRAMING_HEADERS.contains(&name.as_str()) => format!("the host sets {name}; remove it from `{key}`"),
         Ok(_) => return Ok(()),
     };
-    Err(SettingFault::new(key, what))
+    Err(SettingError::new(key, what))
 }
 
-fn url(key: &str, text: &str) -> Result<Url, SettingFault> {
-    Url::parse(text).map_err(|what| SettingFault::new(key, format!("`{key}` {what}")))
+fn url(key: &str, text: &str) -> Result<Url, SettingError> {
+    Url::parse(text).map_err(|what| SettingError::new(key, format!("`{key}` {what}")))
 }
 
-fn incomplete(way: &str, keys: &str, secret: &str) -> SettingFault {
-    SettingFault::new("url", format!("{way} needs {keys}, and {secret}_file or {secret}_env; add what is missing"))
+fn incomplete(way: &str, keys: &str, secret: &str) -> SettingError {
+    SettingError::new("url", format!("{way} needs {keys}, and {secret}_file or {secret}_env; add what is missing"))
 }
 
 #[async_trait]

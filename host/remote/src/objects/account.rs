@@ -12,7 +12,7 @@ use super::s3::S3Api;
 use super::session::ObjectsTransport;
 use crate::account::access::{Access, RoleSource};
 use crate::account::endpoint::{Endpoint, ObjectsEndpoint};
-use crate::account::written::{SettingFault, WrittenBucket, WrittenProxy, WrittenSecret};
+use crate::account::written::{SettingError, WrittenBucket, WrittenProxy, WrittenSecret};
 use crate::error::ConnectError;
 use crate::transport::asked_wait::AskedWait;
 use crate::transport::connector::{AccountFacts, Connector};
@@ -58,11 +58,11 @@ impl Settings for WrittenStore {
     const CHOSEN_BY: &'static str = "bucket";
     const IN_WORDS: &'static str = "an object store";
 
-    fn check(self, bundle: &Path) -> Result<Arc<dyn Connector>, SettingFault> {
+    fn check(self, bundle: &Path) -> Result<Arc<dyn Connector>, SettingError> {
         let plain = |text: &str| {
             !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_'))
         };
-        let refuse = |key: &str, what: &str| Err(SettingFault::new(key, what));
+        let refuse = |key: &str, what: &str| Err(SettingError::new(key, what));
         let keys = self.bucket_keys();
         if !plain(keys.bucket) || keys.bucket.len() > 63 {
             return refuse("bucket", "`bucket` must be just the bucket's name: letters, digits, `.`, `-` and `_`");

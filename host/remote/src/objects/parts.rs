@@ -13,7 +13,7 @@ use waybill_rules::stored_text::ANSWERED;
 
 use super::api::{Part, StoreApi, Upload};
 use super::failure::has_stalled;
-use crate::account::written::SettingFault;
+use crate::account::written::SettingError;
 use crate::error::{Refusal, RemoteError};
 use crate::transport::asked_wait::{AskedWait, LONGEST_WAIT_IN_ATTEMPT};
 use crate::transport::connection_state::ConnectionState;
@@ -31,9 +31,9 @@ pub(crate) struct PartSize(Option<u64>);
 
 impl PartSize {
     /// S3 takes no smaller part, and Azure no larger one.
-    pub(crate) fn read(part_mib: Option<u32>) -> Result<Self, SettingFault> {
+    pub(crate) fn read(part_mib: Option<u32>) -> Result<Self, SettingError> {
         if part_mib.is_some_and(|mib| !(5..=4000).contains(&mib)) {
-            return Err(SettingFault::new("part_mib", "`part_mib` must be from 5 to 4000"));
+            return Err(SettingError::new("part_mib", "`part_mib` must be from 5 to 4000"));
         }
         Ok(Self(part_mib.map(|mib| u64::from(mib) << 20)))
     }

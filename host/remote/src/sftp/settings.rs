@@ -10,7 +10,7 @@ use super::algorithms::OLD_ALGORITHMS;
 use super::pins::host_key_fault;
 use crate::account::access::{Access, PasswordMethod, PasswordMethods, SshOptions};
 use crate::account::endpoint::{SecretRef, SftpEndpoint};
-use crate::account::written::{SettingFault, WrittenProxy, WrittenSecret};
+use crate::account::written::{SettingError, WrittenProxy, WrittenSecret};
 use crate::transport::connector::Connector;
 use crate::transport::settings::{Settings, host_name, required_text};
 
@@ -71,7 +71,7 @@ impl Settings for WrittenServer {
     const CHOSEN_BY: &'static str = "host";
     const IN_WORDS: &'static str = "an SFTP server";
 
-    fn check(self, bundle: &Path) -> Result<Arc<dyn Connector>, SettingFault> {
+    fn check(self, bundle: &Path) -> Result<Arc<dyn Connector>, SettingError> {
         let login = WrittenLogin {
             host: self.host,
             port: self.port,
@@ -108,24 +108,24 @@ impl Settings for WrittenServer {
     }
 }
 
-fn permissions(octal: &str) -> Result<u32, SettingFault> {
+fn permissions(octal: &str) -> Result<u32, SettingError> {
     u32::from_str_radix(octal, 8).ok().filter(|mode| octal.len() >= 3 && *mode <= 0o777).ok_or_else(|| {
-        SettingFault::new("file_mode", "`file_mode` must be three octal digits in quotes, such as \"664\"")
+        SettingError::new("file_mode", "`file_mode` must be three octal digits in quotes, such as \"664\"")
     })
 }
 
 impl WrittenLogin {
     /// The returned endpoint's directory is the login's home directory.
-    fn check(&self, bundle: &Path) -> Result<(SftpEndpoint, SshOptions), SettingFault> {
+    fn check(&self, bundle: &Path) -> Result<(SftpEndpoint, SshOptions), SettingError> {
         let host = host_name("host", self.host.as_deref())?;
         let user = required_text("user", self.user.as_deref())?;
         if self.port == Some(0) {
-            return Err(SettingFault::new("port", "0 is not a valid port; SSH uses 22"));
+            return Err(SettingError::new("port", "0 is not a valid port; SSH uses 22"));
         }
         let (secret, options) = self.credentials(bundle)?;
         let host_keys = self.host_keys.clone().unwrap_or_default();
         if options.known_hosts.is_none() && host_keys.iter().all(|key| key.trim().is_empty()) {
-            return Err(SettingFault::new(
+            return Err(SettingError::new(
                 "host_keys",
                 "without a host key, the partner's server cannot be verified; ask the partner for its key, or get it with ssh-keyscan and have the partner confirm it",
             ));
@@ -136,14 +136,14 @@ impl WrittenLogin {
                     "host key {} {why}; get it with `ssh-keyscan -p PORT HOST | ssh-keygen -lf -` and have the partner confirm it",
                     index + 1
                 );
-                return Err(SettingFault::new(&format!("host_keys.{index}"), what));
+                return Err(SettingError::new(&format!("host_keys.{index}"), what));
             }
         }
         let (port, directory) = (self.port.unwrap_or(SSH_PORT), ".".to_owned());
         Ok((SftpEndpoint { host, port, user, directory, host_keys, secret }, options))
     }
 
-    fn credentials(&self, bundle: &Path) -> Result<(SecretRef, SshOptions), SettingFault> {
+    fn credentials(&self, bundle: &Path) -> Result<(SecretRef, SshOptions), SettingError> {
         let path = |file: &Option<PathBuf>| file.as_ref().map(|file| bundle.join(file));
         let key = WrittenSecret::new(self.key_file.as_deref(), self.key_env.as_deref()).key("key", bundle)?;
         let next_key = WrittenSecret::new(self.next_key_file.as_deref(), self.next_key_env.as_deref());
@@ -157,7 +157,7 @@ impl WrittenLogin {
             known_hosts: path(&self.known_hosts_file),
             old_algorithms: self.old_algorithms.clone().unwrap_or_default(),
         };
-        let refuse = |key: &str, what: &str| Err(SettingFault::new(key, what));
+        let refuse = |key: &str, what: &str| Err(SettingError::new(key, what));
         if key.is_none() && (options.passphrase.is_some() || options.certificate.is_some()) {
             return refuse("user", "a passphrase or a certificate needs its key: set key_file or key_env");
         }

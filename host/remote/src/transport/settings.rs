@@ -9,7 +9,7 @@ use serde::de::{DeserializeOwned, Visitor};
 use toml::Spanned;
 use toml::de::DeTable;
 
-use crate::account::written::SettingFault;
+use crate::account::written::SettingError;
 use crate::transport::connector::Connector;
 
 /// A transport's keys as they are written. Each field of the struct is a key, so it cannot use `#[serde(flatten)]`.
@@ -20,7 +20,7 @@ pub(crate) trait Settings: DeserializeOwned {
     const IN_WORDS: &'static str;
 
     /// Checks the values. Relative paths start at `bundle`.
-    fn check(self, bundle: &Path) -> Result<Arc<dyn Connector>, SettingFault>;
+    fn check(self, bundle: &Path) -> Result<Arc<dyn Connector>, SettingError>;
 }
 
 /// Why a destination's keys describe no account.
@@ -30,7 +30,7 @@ pub enum SettingsError {
     #[error(transparent)]
     Unreadable(toml::de::Error),
     #[error("{}", .0.what)]
-    Fault(SettingFault),
+    Fault(SettingError),
 }
 
 type ReadResult = Result<Arc<dyn Connector>, SettingsError>;
@@ -89,14 +89,14 @@ impl<'de> serde::Deserializer<'de> for KeyCollector<'_> {
 }
 
 /// The value of a key that must have one line of text.
-pub(crate) fn required_text(key: &str, value: Option<&str>) -> Result<String, SettingFault> {
+pub(crate) fn required_text(key: &str, value: Option<&str>) -> Result<String, SettingError> {
     let hint = if key == "directory" { " (`.` is the login's home directory)" } else { "" };
     match value {
-        None => Err(SettingFault::new("", format!("`{key}` is missing; add it{hint}"))),
+        None => Err(SettingError::new("", format!("`{key}` is missing; add it{hint}"))),
         Some(value) if value.trim().is_empty() => {
-            Err(SettingFault::new(key, format!("`{key}` is empty; set it{hint}")))
+            Err(SettingError::new(key, format!("`{key}` is empty; set it{hint}")))
         }
-        Some(value) if value.contains(char::is_control) => Err(SettingFault::new(
+        Some(value) if value.contains(char::is_control) => Err(SettingError::new(
             key,
             format!("`{key}` has a control character; if you meant a backslash, put the value between single quotes"),
         )),
@@ -105,7 +105,7 @@ pub(crate) fn required_text(key: &str, value: Option<&str>) -> Result<String, Se
 }
 
 /// The value of a key that must have a server's name and nothing else. A pasted address often has more.
-pub(crate) fn host_name(key: &str, value: Option<&str>) -> Result<String, SettingFault> {
+pub(crate) fn host_name(key: &str, value: Option<&str>) -> Result<String, SettingError> {
     let host = required_text(key, value)?;
     let what = match host.as_str() {
         _ if host.contains("://") => "a scheme: keep the server's name alone, and set `port`, `user` and `directory`",
@@ -116,8 +116,8 @@ pub(crate) fn host_name(key: &str, value: Option<&str>) -> Result<String, Settin
         _ if host.contains(' ') => "a space: remove it",
         _ => {
             let look_alike = host.chars().find_map(waybill_rules::text::look_alike);
-            return look_alike.map_or(Ok(host), |what| Err(SettingFault::new(key, format!("`{key}` has {what}"))));
+            return look_alike.map_or(Ok(host), |what| Err(SettingError::new(key, format!("`{key}` has {what}"))));
         }
     };
-    Err(SettingFault::new(key, format!("`{key}` has {what}")))
+    Err(SettingError::new(key, format!("`{key}` has {what}")))
 }

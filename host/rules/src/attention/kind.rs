@@ -72,7 +72,7 @@ kinds! {
     SourceBehind = "source_behind",
     PeriodMayLackRows = "period_may_lack_rows",
     BalanceFailed = "balance_failed",
-    StandingOrderHeld = "standing_order_held",
+    AutomaticRetryPaused = "standing_order_held",
     UnknownFile = "unknown_file",
     NameTaken = "name_taken",
     RetiredOwes = "retired_owes",

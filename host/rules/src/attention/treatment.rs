@@ -21,7 +21,7 @@ pub enum Source {
     Check,
 }
 
-/// What an item does to other work. `active_snoozes` in `sql/owed/snoozes.sql` ends a snooze early by it, once the item
+/// What an item does to other work. `active_snoozes` in `sql/attention/snoozes.sql` ends a snooze early by it, once the item
 /// affects work at its destination that the person has not seen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Impact {
@@ -98,7 +98,7 @@ impl AttentionKind {
             | Self::JobsLost
             | Self::PeriodMayLackRows
             | Self::BalanceFailed => (Concern, Isolated, Permanent, AsFinding),
-            Self::AnswerNeedsPerson | Self::StandingOrderHeld | Self::ScheduleStuck => {
+            Self::AnswerNeedsPerson | Self::AutomaticRetryPaused | Self::ScheduleStuck => {
                 (Concern, Isolated, UpToAYear, AsFinding)
             }
             Self::Restore => (Check, BlocksAllJobs, UpToAYear, AsFinding),

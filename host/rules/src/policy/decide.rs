@@ -33,7 +33,7 @@ pub struct ClaimObstacles {
     pub own_query_is_served: Option<bool>,
     pub has_only_other_bundles: bool,
     /// An automatic retry may replace the failed job that this one waits for.
-    pub ahead_awaits_standing_order: bool,
+    pub ahead_awaits_automatic_retry: bool,
     pub broker_is_away: bool,
 }
 
@@ -137,7 +137,7 @@ fn wait_for(pieces: &Pieces) -> WaitReason {
 }
 
 fn of_job(conditions: &Conditions, obstacles: &ClaimObstacles) -> impl Iterator<Item = WaitReason> {
-    let behind = |status| EndedBy::behind(status, obstacles.ahead_awaits_standing_order);
+    let behind = |status| EndedBy::behind(status, obstacles.ahead_awaits_automatic_retry);
     let in_set = match conditions.set.as_ref().map(FileSet::turn) {
         Some(Turn::After(file)) => Some(WaitReason::InSet {
             file: file.kept.name.clone(),

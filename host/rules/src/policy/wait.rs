@@ -109,10 +109,10 @@ pub enum EndedBy {
 
 impl EndedBy {
     /// Who ends the wait behind a job in this state.
-    pub(super) fn behind(status: Status, awaits_standing_order: bool) -> Self {
+    pub(super) fn behind(status: Status, awaits_automatic_retry: bool) -> Self {
         match status {
             Status::Queued | Status::Running | Status::Delivering | Status::Completed => Self::Waybill,
-            Status::Failed if awaits_standing_order => Self::Waybill,
+            Status::Failed if awaits_automatic_retry => Self::Waybill,
             Status::OutcomeUnknown => Self::Partner,
             Status::Failed | Status::Canceled | Status::Rejected | Status::Stopped => Self::Person,
         }

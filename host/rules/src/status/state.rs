@@ -26,7 +26,8 @@ pub enum DeliveryState {
     /// A replacement found the file at the partner, although no job is recorded as Completed.
     Found,
     /// An automatic retry will replace the failed job, or may still do so.
-    AwaitsStandingOrder,
+    #[serde(rename = "awaits_standing_order")]
+    AwaitsAutomaticRetry,
     /// All jobs of the key have ended without completing, but files of its set or pieces of its run have arrived, may have,
     /// or may still be sent. Or the set or run was completed, and a file of it has since turned out to be lost. A new job
     /// could give the partner their data twice.
@@ -124,7 +125,7 @@ impl DeliveryFacts {
             Status::Queued | Status::Running | Status::Delivering => DeliveryState::UnderWay,
             Status::OutcomeUnknown => DeliveryState::Unknown,
             Status::Failed if job.has_found_the_file => DeliveryState::Found,
-            Status::Failed if job.awaits_automatic_retry => DeliveryState::AwaitsStandingOrder,
+            Status::Failed if job.awaits_automatic_retry => DeliveryState::AwaitsAutomaticRetry,
             _ if self.other_files.may_reach_the_partner() => DeliveryState::Partial,
             Status::Failed | Status::Canceled | Status::Rejected | Status::Stopped => DeliveryState::NotDelivered,
         }
@@ -136,7 +137,7 @@ impl DeliveryState {
     pub const fn is_settled(self) -> bool {
         match self {
             Self::Delivered | Self::Found | Self::Partial | Self::NotDelivered => true,
-            Self::UnderWay | Self::Unknown | Self::AwaitsStandingOrder => false,
+            Self::UnderWay | Self::Unknown | Self::AwaitsAutomaticRetry => false,
         }
     }
 
@@ -147,7 +148,7 @@ impl DeliveryState {
 
     /// Like [`Self::has_ended_undelivered`], but an automatic retry may still add a job.
     pub const fn is_undelivered_so_far(self) -> bool {
-        self.has_ended_undelivered() || matches!(self, Self::AwaitsStandingOrder)
+        self.has_ended_undelivered() || matches!(self, Self::AwaitsAutomaticRetry)
     }
 }
 

@@ -1,7 +1,7 @@
 //! `waybill job give-up`: a named person abandons a delivery, and says what happens to its rows.
 
+use waybill_api::requests::attention::DismissJobs;
 use waybill_api::requests::fields::Words;
-use waybill_api::requests::owed::DismissJobs;
 use waybill_api::requests::periods::SkipPeriod;
 use waybill_api::verbs as api;
 use waybill_rules::job::status::Role;

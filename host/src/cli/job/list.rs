@@ -2,8 +2,8 @@
 
 use waybill_api::requests::fields::Limit;
 use waybill_api::requests::{destinations, job_reads};
+use waybill_operations::attention::states::{Badge, detail_of_job};
 use waybill_operations::jobs::{JobSummary, search};
-use waybill_operations::owed::states::{Badge, detail_of_job};
 use waybill_operations::text::words::{bounded, status};
 use waybill_rules::job::status::{Role, Status};
 use waybill_rules::zone::Zone;

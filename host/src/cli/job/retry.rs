@@ -3,7 +3,7 @@
 
 use waybill_api::requests::fields::Words;
 use waybill_api::requests::periods::SendPeriod;
-use waybill_api::requests::replacements::{GiveStandingOrder, ReplaceUnsent};
+use waybill_api::requests::replacements::{ReplaceUnsent, SetAutomaticRetry};
 use waybill_api::verbs as api;
 use waybill_rules::job::status::Role;
 use waybill_store::Timestamp;
@@ -78,7 +78,7 @@ impl Retry {
         let OfDestination { destination, since, automatically, schedule, start, key } = self.many;
         let (destination, reason) = (destination.unwrap_or_default(), Words(reason));
         if let Some(times) = automatically {
-            return output.done(&session.call(GiveStandingOrder { destination, times, reason }).await?, "");
+            return output.done(&session.call(SetAutomaticRetry { destination, times, reason }).await?, "");
         }
         if let Some(schedule) = schedule {
             let done = session.call(SendPeriod { destination, schedule, start, delivery_key: key, reason }).await?;

@@ -2,9 +2,9 @@
 
 use waybill_api::Operation;
 use waybill_api::requests::job_reads;
+use waybill_operations::attention::states::{Badge, detail_of_job};
 use waybill_operations::explain::Story;
 use waybill_operations::jobs::JobSummary;
-use waybill_operations::owed::states::{Badge, detail_of_job};
 
 use crate::cli::arguments::OneJob;
 use crate::cli::backend::Backend;

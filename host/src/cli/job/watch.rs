@@ -75,7 +75,7 @@ pub(super) async fn until_delivered(
 fn has_ended(JobProgress { job, delivery, settled, .. }: &JobProgress) -> bool {
     *settled
         && delivery.job == job.id
-        && !matches!(delivery.state, DeliveryState::UnderWay | DeliveryState::AwaitsStandingOrder)
+        && !matches!(delivery.state, DeliveryState::UnderWay | DeliveryState::AwaitsAutomaticRetry)
 }
 
 /// Prints what is new about a delivery.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use waybill_api::requests::fields::Words;
-use waybill_api::requests::installation::{AcknowledgeFindings, Diagnose};
+use waybill_api::requests::installation::{Diagnose, SnoozeFindings};
 
 use crate::cli::arguments::{By, Tenant, duration, words};
 use crate::cli::backend::Backend;
@@ -54,7 +54,7 @@ impl Doctor {
         };
         let expires_in_seconds =
             time.map(|time| u32::try_from(time.as_secs()).unwrap_or(u32::MAX)).or(withdraw.then_some(0));
-        let request = AcknowledgeFindings { check, matching, expires_in_seconds, reason: Words(reason) };
+        let request = SnoozeFindings { check, matching, expires_in_seconds, reason: Words(reason) };
         let done = backend.ask(&Tenant::NONE, Some(&by), request).await?;
         output.done(&done, &format!("\n  {}", done.about.findings.join("\n  ")))
     }
@@ -68,7 +68,7 @@ async fn diagnose(backend: &Backend, output: Output) -> anyhow::Result<Ended> {
         text += &format!("{kind} {}\n  {}\n  → {}\n\n", check.check, check.findings.join("\n  "), check.advice);
     }
     for check in &report.checks {
-        for one in &check.acknowledged {
+        for one in &check.snoozed {
             let end = one.end().map_or_else(|| "permanently".to_owned(), |end| format!("until {end}"));
             text +=
                 &format!("ACKNOWLEDGED {}\n  {}\n  by {}, {end}: {}\n\n", check.check, one.finding, one.by, one.reason);
@@ -77,7 +77,7 @@ async fn diagnose(backend: &Backend, output: Output) -> anyhow::Result<Ended> {
     if report.checks.iter().any(|check| check.serious && !check.findings.is_empty() && check.check.can_be_snoozed()) {
         text += "To silence a finding temporarily: waybill doctor snooze CHECK --for 7d --reason WHY --as YOU\n\n";
     }
-    let good = report.checks.iter().filter(|check| check.findings.is_empty() && check.acknowledged.is_empty()).count();
+    let good = report.checks.iter().filter(|check| check.findings.is_empty() && check.snoozed.is_empty()).count();
     output.answer(&report, || format!("{text}{good} of {} checks passed.", report.checks.len()))?;
     Ok(if report.healthy { Ended::Done } else { Ended::Refused })
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use waybill_api::requests::destinations::ShowDestination;
 use waybill_api::requests::partners::ShowSetup;
-use waybill_api::requests::replacements::ShowStandingOrder;
+use waybill_api::requests::replacements::ShowAutomaticRetry;
 use waybill_api::requests::schedules::{ListSchedules, ScheduleSummary};
 use waybill_operations::OperationError;
 use waybill_operations::actions::command_line;
@@ -36,7 +36,7 @@ pub(super) async fn read(
         Ok(setup) => Ok(setup),
         Err(error) => Err(why_not_found(&error).ok_or(error)?),
     };
-    let order = session.call(ShowStandingOrder { destination: id.to_string() }).await?;
+    let order = session.call(ShowAutomaticRetry { destination: id.to_string() }).await?;
     let mut document = serde_json::to_value(&profile)?;
     if let Some(document) = document.as_object_mut() {
         document.insert("schedules".to_owned(), json!(schedules));

@@ -3,7 +3,7 @@
 use waybill_api::Operation as _;
 use waybill_api::requests::job_reads::ShowJob;
 use waybill_api::requests::periods::RunNow;
-use waybill_store::owed::problems::FileState;
+use waybill_store::attention::problems::FileState;
 
 use crate::cli::arguments::{By, Tenant, pair};
 use crate::cli::backend::Backend;

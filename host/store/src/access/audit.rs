@@ -220,7 +220,7 @@ pub async fn list(
 pub async fn last_loss(pool: &Pool) -> Result<Option<Timestamp>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::last_loss_of_audit
-           SELECT max(recorded_at) AS "at: Timestamp" FROM accepted_losses WHERE job_id IS NULL AND NOT (standing AND fences_intact)"#
+           SELECT max(recorded_at) AS "at: Timestamp" FROM accepted_losses WHERE job_id IS NULL AND NOT (in_advance AND fences_intact)"#
     );
     run!(pool, "last_loss_of_audit", query.fetch_one)
 }

@@ -13,7 +13,7 @@ pub async fn clear_pause(pool: &Pool, destination: Uuid) -> Result<bool, StoreEr
     let cleared = sqlx::query!(
         "-- store::clear_pause
          UPDATE destinations
-         SET pause_failures = 0, paused_at = NULL, paused_until = NULL, probe_job_id = NULL, probe_until = NULL
+         SET pause_failures = 0, unreachable_since = NULL, unreachable_until = NULL, probe_job_id = NULL, probe_until = NULL
          WHERE id = $1 AND pause_failures > 0 AND (asked_wait_until > clock_timestamp()) IS NOT TRUE",
         destination
     )

@@ -9,8 +9,8 @@ SELECT destination.id AS "id!",
        destination.attention_since,
        destination.attention_why,
        destination.pause_failures AS "pause_failures!",
-       coalesce(extract(epoch FROM clock_timestamp() - destination.paused_at), 0)::float8 AS "paused_since!",
-       coalesce(extract(epoch FROM destination.paused_until - clock_timestamp()), 0)::float8 AS "paused_left!",
+       coalesce(extract(epoch FROM clock_timestamp() - destination.unreachable_since), 0)::float8 AS "paused_since!",
+       coalesce(extract(epoch FROM destination.unreachable_until - clock_timestamp()), 0)::float8 AS "paused_left!",
        probing.id AS "probing?"
 FROM destinations_among($1, $2) AS destination
 -- The job that probes an unreachable destination keeps that role until `probe_until`, and afterwards while it runs with

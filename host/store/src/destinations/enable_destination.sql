@@ -6,13 +6,13 @@ WITH found AS (
     SELECT id, tenant_id, enabled
     FROM destinations
     WHERE tenant_id = $1 AND id = $2 AND contract = $5
-      AND ($6 = (SELECT latest.id FROM destination_checks AS latest
+      AND ($6 = (SELECT latest.id FROM server_checks AS latest
                  WHERE latest.destination_id = $2
                    AND latest.checked = destinations.digests ->> 'checked'
                    AND latest.finished_at IS NOT NULL
                  ORDER BY latest.finished_at DESC LIMIT 1)
            OR $6 = '00000000-0000-0000-0000-000000000000'
-              AND NOT EXISTS (SELECT FROM destination_checks WHERE destination_id = $2))
+              AND NOT EXISTS (SELECT FROM server_checks WHERE destination_id = $2))
     FOR NO KEY UPDATE),
 enabled AS (
     UPDATE destinations AS destination SET enabled = true FROM found WHERE destination.id = found.id),

@@ -18,7 +18,7 @@ pub async fn find_check(
     let mut connection = pool.acquire(ACT).await?;
     let latest = sqlx::query!(
         "-- store::find_check
-         SELECT proof, seen FROM destination_checks
+         SELECT proof, seen FROM server_checks
          WHERE destination_id = $1 AND checked = $2 AND server_fingerprint = $3 AND finished_at IS NOT NULL
          ORDER BY finished_at DESC LIMIT 1",
         destination,

@@ -53,7 +53,7 @@ pub async fn keep_check(pool: &Pool, check: FinishedCheck) -> Result<bool, Store
     let id = Uuid::new_v4();
     let asked = sqlx::query!(
         "-- store::keep_check
-         INSERT INTO destination_checks (id, tenant_id, destination_id, requested_by)
+         INSERT INTO server_checks (id, tenant_id, destination_id, requested_by)
          SELECT $2, tenant_id, id, $3 FROM destinations WHERE id = $1",
         destination,
         id,
@@ -64,7 +64,7 @@ pub async fn keep_check(pool: &Pool, check: FinishedCheck) -> Result<bool, Store
     .map_err(sort)?;
     sqlx::query!(
         "-- store::keep_check, its result
-         UPDATE destination_checks
+         UPDATE server_checks
          SET finished_at = clock_timestamp(), server = $2, server_fingerprint = $3, proof = $4, problem = $5, seen = $6,
              checked = $7
          WHERE id = $1",

@@ -27,7 +27,7 @@ pub async fn latest_check(pool: &Pool, destination: Uuid, checked: &str) -> Resu
         RecordedCheck,
         r#"-- store::latest_check
            SELECT id, requested_by, finished_at AS "finished_at!", server, proof, seen, problem
-           FROM destination_checks
+           FROM server_checks
            WHERE destination_id = $1 AND checked = $2 AND finished_at IS NOT NULL
            ORDER BY finished_at DESC LIMIT 1"#,
         destination,

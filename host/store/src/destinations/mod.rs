@@ -2,14 +2,14 @@
 //! and server checks.
 
 pub mod acknowledgment_period;
-pub mod agreement_in_force;
+pub mod active_agreement;
+pub mod active_versions;
 pub mod calendars;
 pub mod clear_pause;
 pub mod destination_state;
 pub mod disabled;
 pub mod find_check;
 pub mod halted_destinations;
-pub mod in_force;
 pub mod keep_check;
 pub mod latest_check;
 pub mod list_tenants;

@@ -43,15 +43,15 @@ pub async fn pause_destination(
            WITH here AS MATERIALIZED (SELECT clock_timestamp() AS now)
            UPDATE destinations AS destination
            SET pause_failures = destination.pause_failures + 1,
-               paused_at = here.now,
-               paused_until = here.now + make_interval(secs => least($4, $3 * 2 ^ least(destination.pause_failures, 30))),
+               unreachable_since = here.now,
+               unreachable_until = here.now + make_interval(secs => least($4, $3 * 2 ^ least(destination.pause_failures, 30))),
                probe_job_id = NULL,
                probe_until = NULL
            FROM here
            WHERE destination.id = $1
-             AND (destination.paused_until IS NULL OR destination.paused_until <= here.now OR destination.probe_job_id = $2)
+             AND (destination.unreachable_until IS NULL OR destination.unreachable_until <= here.now OR destination.probe_job_id = $2)
            RETURNING destination.pause_failures,
-                     extract(epoch FROM destination.paused_until - destination.paused_at)::float8 AS "delay!""#,
+                     extract(epoch FROM destination.unreachable_until - destination.unreachable_since)::float8 AS "delay!""#,
         destination,
         job,
         PAUSE_FIRST.as_secs_f64(),

@@ -28,10 +28,10 @@ pub async fn open(pool: &Pool) -> Result<Vec<OpenCheck>, StoreError> {
     let query = sqlx::query_as!(
         OpenCheck,
         r#"-- store::open_query_checks
-           SELECT id AS "destination!", digest AS "digest!", fault IS NOT NULL AS "has_failed!"
+           SELECT id AS "destination!", digest AS "digest!", error IS NOT NULL AS "has_failed!"
            FROM destination_versions LEFT JOIN query_checks USING (destination_id, digest) JOIN destinations ON id = destination_id
-           WHERE in_force_since IS NOT NULL AND enabled AND (is_certain IS NULL OR fault IS NOT NULL)
-           ORDER BY 3, in_force_since DESC"#
+           WHERE active_since IS NOT NULL AND enabled AND (is_certain IS NULL OR error IS NOT NULL)
+           ORDER BY 3, active_since DESC"#
     );
     run!(pool, "open_query_checks", query.fetch_all)
 }
@@ -42,15 +42,15 @@ pub async fn note(
     pool: &Pool,
     destination: Uuid,
     digest: &str,
-    fault: Option<&QueryCheckError>,
+    error: Option<&QueryCheckError>,
 ) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::note_query_check
          SELECT FROM note_query_check($1, $2, $3, $4)",
         destination,
         digest,
-        fault.map(|fault| storable::text(&fault.why)),
-        fault.is_none_or(|fault| fault.is_certain)
+        error.map(|error| storable::text(&error.why)),
+        error.is_none_or(|error| error.is_certain)
     );
     run!(pool, "note_query_check", query.execute).map(drop)
 }

@@ -9,8 +9,8 @@ resumed AS (
     SET one_session_until = NULL, attention_since = NULL,
         attention_why = NULL,
         pause_failures = 0,
-        paused_at = NULL,
-        paused_until = NULL,
+        unreachable_since = NULL,
+        unreachable_until = NULL,
         probe_job_id = NULL,
         probe_until = NULL
     FROM found

@@ -27,7 +27,7 @@ pub async fn take_probe(
          UPDATE destinations AS destination
          SET probe_job_id = $2, probe_until = clock_timestamp() + make_interval(secs => $3)
          WHERE destination.id = $1
-           AND destination.paused_until <= clock_timestamp()
+           AND destination.unreachable_until <= clock_timestamp()
            AND (destination.probe_job_id IS NULL
                 OR destination.probe_job_id = $2
                 OR (destination.probe_until <= clock_timestamp()

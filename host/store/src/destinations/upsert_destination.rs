@@ -53,7 +53,7 @@ pub enum JoinOutcome {
     Joined,
     /// Another host has written it from a newer manifest, which stays active.
     Older {
-        in_force: i32,
+        active: i32,
     },
     /// The same revision is active with another manifest or other components. `differ` names the digests that differ.
     SameRevision {
@@ -133,7 +133,7 @@ pub async fn upsert_destinations(
         }
         if let Some(PresentedVersion { host, version, .. }) = presented {
             if takes_effect {
-                changes.push(versions::put_in_force(&mut connection, host, version).await.map_err(sort)?);
+                changes.push(versions::make_active(&mut connection, host, version).await.map_err(sort)?);
             }
             versions::record_served_in(&mut connection, host, version).await.map_err(sort)?;
         }
@@ -275,7 +275,7 @@ async fn compare_with_row(connection: &mut Connection, joined: &JoinedDestinatio
         let differ = differing_digests(&row.digests, &joined.digests);
         if differ.is_empty() { JoinOutcome::Joined } else { JoinOutcome::SameRevision { differ } }
     } else {
-        JoinOutcome::Older { in_force: row.revision }
+        JoinOutcome::Older { active: row.revision }
     })
 }
 

@@ -99,7 +99,7 @@ pub(super) async fn may_take_effect(
     .await
 }
 
-pub(super) async fn put_in_force(
+pub(super) async fn make_active(
     connection: &mut Connection,
     host: &ServingHost,
     version: &ServedVersion<'_>,
@@ -172,7 +172,7 @@ pub struct Mismatch {
     pub destination: Uuid,
     /// The database knows which version this host serves.
     pub is_recorded: bool,
-    pub is_in_force: bool,
+    pub is_active: bool,
     pub may_take_effect: bool,
     /// How the host's version differs from the active one, if both are stored.
     pub difference: Option<String>,
@@ -194,19 +194,19 @@ pub async fn compare(
         r#"-- store::compare_versions
            SELECT own.id AS "destination!",
                   served.digest IS NOT DISTINCT FROM own.digest AS "is_recorded!",
-                  is_in_force AS "is_in_force!",
+                  is_active AS "is_active!",
                   may_take_effect($1, $2, $3, own.id, own.revision, own.digest, own.signed_at) AS "may_take_effect!",
-                  (SELECT describe_changes(in_force.description, description) FROM destination_versions
+                  (SELECT describe_changes(active.description, description) FROM destination_versions
                    WHERE destination_id = own.id AND digest = own.digest) AS difference
            FROM unnest($4::uuid[], $5::integer[], $6::text[], $7::timestamptz[]) AS own (id, revision, digest, signed_at)
            LEFT JOIN served_versions AS served ON served.destination_id = own.id AND served.host_id = $1
-           LEFT JOIN destination_versions AS in_force ON in_force.destination_id = own.id AND in_force.in_force_since IS NOT NULL
+           LEFT JOIN destination_versions AS active ON active.destination_id = own.id AND active.active_since IS NOT NULL
            -- After a restore, the active version can be this one, with the signatures of an earlier copy.
            CROSS JOIN LATERAL (
-               SELECT in_force.digest IS NOT DISTINCT FROM own.digest
-                      AND (own.signed_at > coalesce(in_force.signed_at, '-infinity')) IS NOT TRUE
-           ) AS compared (is_in_force)
-           WHERE served.digest IS DISTINCT FROM own.digest OR NOT is_in_force"#,
+               SELECT active.digest IS NOT DISTINCT FROM own.digest
+                      AND (own.signed_at > coalesce(active.signed_at, '-infinity')) IS NOT TRUE
+           ) AS compared (is_active)
+           WHERE served.digest IS DISTINCT FROM own.digest OR NOT is_active"#,
         host.id,
         host.directory,
         occasion.as_str(),
@@ -241,16 +241,16 @@ pub async fn disagreements(pool: &Pool) -> Result<Vec<Disagreement>, StoreError>
         r#"-- store::disagreements
            SELECT served.host_id AS host, destination.id AS destination, destination.name AS destination_name, own.revision,
                   destination.revision AS highest_revision,
-                  describe_changes(in_force.description, own.description) AS difference,
+                  describe_changes(active.description, own.description) AS difference,
                   own.revision = destination.revision AND NOT EXISTS (
-                      SELECT FROM jsonb_each(in_force.description) AS theirs FULL JOIN jsonb_each(own.description) AS ours USING (key)
+                      SELECT FROM jsonb_each(active.description) AS theirs FULL JOIN jsonb_each(own.description) AS ours USING (key)
                       WHERE theirs.value IS DISTINCT FROM ours.value AND key !~ '_(file|env)$') AS "only_references!"
            FROM served_versions AS served
            JOIN destinations AS destination ON destination.id = served.destination_id
            JOIN destination_versions AS own ON own.destination_id = served.destination_id AND own.digest = served.digest
-           JOIN destination_versions AS in_force ON in_force.destination_id = served.destination_id AND in_force.in_force_since IS NOT NULL
-           WHERE (own.digest <> in_force.digest OR own.revision < destination.revision) AND is_still_served(served)
-             AND (served.recorded_at > in_force.in_force_since OR in_force.in_force_since < clock_timestamp() - interval '10 seconds')"#
+           JOIN destination_versions AS active ON active.destination_id = served.destination_id AND active.active_since IS NOT NULL
+           WHERE (own.digest <> active.digest OR own.revision < destination.revision) AND is_still_served(served)
+             AND (served.recorded_at > active.active_since OR active.active_since < clock_timestamp() - interval '10 seconds')"#
     );
     run!(pool, "disagreements", query.fetch_all)
 }

@@ -8,7 +8,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
-pub struct StandingOrder {
+pub struct AutomaticRetry {
     /// Most replacements of one delivery; 0 withdraws the order before.
     pub times: i32,
     pub reason: String,
@@ -16,17 +16,17 @@ pub struct StandingOrder {
 }
 
 /// Stores a destination's new setting for automatic retries. Does nothing if the tenant has no such destination.
-pub async fn give_standing_order(
+pub async fn set_automatic_retry(
     pool: &Pool,
     TenantId(tenant): TenantId,
     DestinationId(destination): DestinationId,
-    order: &StandingOrder,
+    order: &AutomaticRetry,
 ) -> Result<(), StoreError> {
-    const ACT: &str = "give_standing_order";
+    const ACT: &str = "set_automatic_retry";
     let mut connection = pool.acquire(ACT).await?;
     sqlx::query!(
-        "-- store::give_standing_order
-         INSERT INTO standing_orders (destination_id, times, reason, ordered_by)
+        "-- store::set_automatic_retry
+         INSERT INTO automatic_retries (destination_id, times, reason, ordered_by)
          SELECT id, $3, $4, $5 FROM destinations WHERE tenant_id = $1 AND id = $2",
         tenant,
         destination,
@@ -41,12 +41,12 @@ pub async fn give_standing_order(
 }
 
 /// Returns the destination's active setting and its id, or `None` if automatic retries are off.
-pub async fn standing_order(pool: &Pool, destination: Uuid) -> Result<Option<(i64, StandingOrder)>, StoreError> {
-    const ACT: &str = "standing_order";
+pub async fn automatic_retry(pool: &Pool, destination: Uuid) -> Result<Option<(i64, AutomaticRetry)>, StoreError> {
+    const ACT: &str = "automatic_retry";
     let mut connection = pool.acquire(ACT).await?;
     let row = sqlx::query!(
-        "-- store::standing_order
-         SELECT id, times, reason, ordered_by FROM standing_orders WHERE destination_id = $1 ORDER BY id DESC LIMIT 1",
+        "-- store::automatic_retry
+         SELECT id, times, reason, ordered_by FROM automatic_retries WHERE destination_id = $1 ORDER BY id DESC LIMIT 1",
         destination
     )
     .fetch_optional(&mut *connection)
@@ -54,7 +54,7 @@ pub async fn standing_order(pool: &Pool, destination: Uuid) -> Result<Option<(i6
     .map_err(|error| StoreError::sort(ACT, error))?;
     Ok(row
         .filter(|row| row.times > 0)
-        .map(|row| (row.id, StandingOrder { times: row.times, reason: row.reason, by: row.ordered_by })))
+        .map(|row| (row.id, AutomaticRetry { times: row.times, reason: row.reason, by: row.ordered_by })))
 }
 
 /// Creates at most `most` of the replacements that are due.
@@ -63,14 +63,14 @@ pub async fn create_automatic_retries(pool: &Pool, most: u16) -> Result<(), Stor
     let mut connection = pool.acquire(ACT).await?;
     let created = sqlx::query!(
         r#"-- store::create_automatic_retries
-           SELECT job AS "job!", replaces AS "replaces!", standing_order FROM create_automatic_retries($1)"#,
+           SELECT job AS "job!", replaces AS "replaces!", setting FROM create_automatic_retries($1)"#,
         i32::from(most)
     )
     .fetch_all(&mut *connection)
     .await
     .map_err(|error| StoreError::sort(ACT, error))?;
     for row in created {
-        tracing::info!(job = %row.job, replaces = %row.replaces, order = row.standing_order, "retried automatically");
+        tracing::info!(job = %row.job, replaces = %row.replaces, order = row.setting, "retried automatically");
     }
     Ok(())
 }

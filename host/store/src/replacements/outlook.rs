@@ -29,7 +29,7 @@ pub struct DeliveryOutlook {
 
 #[derive(Debug, Clone, Copy, Deserialize)]
 pub struct AutomaticRetryOutlook {
-    pub standing_order: i64,
+    pub setting: i64,
     pub verdict: AutomaticRetryVerdict,
 }
 

@@ -1,7 +1,7 @@
 //! Records a person's acceptance of what a restore or failover lost, which lets jobs in recovery mode continue.
 //!
 //! An acceptance applies to the system identifier and timeline that the database has at that moment. A later failover
-//! needs a new one, unless it was accepted in advance (`standing`). Acceptances are append-only, and a later one does
+//! needs a new one, unless it was accepted in advance (`in_advance`). Acceptances are append-only, and a later one does
 //! not override an earlier doubt: once a job's publish fence may have been lost, only an acceptance for that very job
 //! can declare it intact.
 //!
@@ -18,8 +18,8 @@ use crate::database::pools::Pool;
 pub enum LossOf {
     /// This job only.
     Job(Uuid),
-    /// All jobs. With `standing`, later failovers of this system are accepted too, because the standby is synchronous.
-    All { standing: bool },
+    /// All jobs. With `in_advance`, later failovers of this system are accepted too, because the standby is synchronous.
+    All { in_advance: bool },
 }
 
 /// A person's statement of what a restore or failover lost.
@@ -55,14 +55,14 @@ pub async fn accept_loss(pool: &Pool, acceptance: LossAcceptance) -> Result<Loss
     if statement.is_empty() || accepted_by.is_empty() {
         return Ok(LossAcceptanceOutcome::WordsMissing);
     }
-    let (job, standing) = match acceptance.of {
+    let (job, in_advance) = match acceptance.of {
         LossOf::Job(job) => (Some(job), false),
-        LossOf::All { standing } => (None, standing),
+        LossOf::All { in_advance } => (None, in_advance),
     };
     let mut connection = pool.acquire(ACT).await?;
     let recorded = sqlx::query!(
         "-- store::accept_loss
-         INSERT INTO accepted_losses (job_id, system, timeline, standing, fences_intact, statement, accepted_by)
+         INSERT INTO accepted_losses (job_id, system, timeline, in_advance, fences_intact, statement, accepted_by)
          SELECT $1, here.system, here.timeline, $2, $3, $4, $5
          FROM database_history() AS here
          WHERE $2
@@ -73,7 +73,7 @@ pub async fn accept_loss(pool: &Pool, acceptance: LossAcceptance) -> Result<Loss
                               OR installation_in_recovery_mode()))
          RETURNING system, timeline",
         job,
-        standing,
+        in_advance,
         acceptance.fences_intact,
         statement,
         accepted_by

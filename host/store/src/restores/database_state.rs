@@ -19,7 +19,7 @@ pub struct DatabaseState {
     pub held_back: HeldBack,
     /// A person has declared that the standby is synchronous, so later failovers of this system are accepted in
     /// advance.
-    pub standing: bool,
+    pub in_advance: bool,
 }
 
 /// The jobs that wait until a person accepts a loss, counted by state.
@@ -59,7 +59,7 @@ pub async fn database_state(pool: &Pool) -> Result<DatabaseState, StoreError> {
                   here.timeline AS "timeline!",
                   (SELECT jsonb_object_agg(held.status, held.jobs) FROM held) AS "held: Json<BTreeMap<Status, i64>>",
                   EXISTS (SELECT FROM accepted_losses AS accepted
-                          WHERE accepted.standing AND accepted.system = here.system) AS "standing!"
+                          WHERE accepted.in_advance AND accepted.system = here.system) AS "in_advance!"
            FROM here"#
     )
     .fetch_one(&mut *connection)
@@ -69,7 +69,7 @@ pub async fn database_state(pool: &Pool) -> Result<DatabaseState, StoreError> {
         system: row.system,
         timeline: row.timeline,
         held_back: held_back(&row.held.map_or_default(|Json(held)| held)),
-        standing: row.standing,
+        in_advance: row.in_advance,
     })
 }
 

@@ -1,5 +1,5 @@
 //! Lists everything that waits for a person in recovery mode, either at present or as it would be after an acceptance
-//! of the loss. In the names here, "hold" means recovery mode, and a "standing order" is an automatic retry.
+//! of the loss. In the names here, "hold" means recovery mode.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,7 @@ pub struct Hold {
     /// All serial number counters, whether they wait or not.
     pub counters: Vec<CounterInHold>,
     /// All automatic retries that are turned on, whether they wait or not.
-    pub standing_orders: Vec<OrderInHold>,
+    pub automatic_retries: Vec<OrderInHold>,
     /// All destinations whose ledger filters out rows that were already sent, whether they wait or not.
     pub rows: Vec<RowsInHold>,
 }
@@ -88,19 +88,19 @@ pub async fn read_hold(pool: &Pool) -> Result<Hold, StoreError> {
 pub async fn hold_after(pool: &Pool, acceptance: &LossAcceptance) -> Result<Hold, StoreError> {
     const ACT: &str = "hold_after";
     let sort = |error| StoreError::sort(ACT, error);
-    let (job, standing) = match acceptance.of {
+    let (job, in_advance) = match acceptance.of {
         LossOf::Job(job) => (Some(job), false),
-        LossOf::All { standing } => (None, standing),
+        LossOf::All { in_advance } => (None, in_advance),
     };
     let mut connection = pool.acquire(ACT).await?;
     connection.begin().await.map_err(sort)?;
     sqlx::query!(
         "-- store::hold_after
-         INSERT INTO accepted_losses (job_id, system, timeline, standing, fences_intact, statement, accepted_by)
+         INSERT INTO accepted_losses (job_id, system, timeline, in_advance, fences_intact, statement, accepted_by)
          SELECT $1, system, timeline, $2, $3, 'a dry run', session_user FROM database_history()
          WHERE $1::uuid IS NULL OR EXISTS (SELECT FROM export_jobs WHERE id = $1)",
         job,
-        standing,
+        in_advance,
         acceptance.fences_intact
     )
     .execute(&mut *connection)
@@ -138,7 +138,7 @@ pub(super) async fn read(connection: &mut Connection) -> Result<Hold, sqlx::Erro
         undelivered,
         schedules: schedules(connection).await?,
         counters: counters(connection).await?,
-        standing_orders: standing_orders(connection).await?,
+        automatic_retries: automatic_retries(connection).await?,
         rows: rows(connection).await?,
     })
 }
@@ -213,7 +213,7 @@ async fn rows(connection: &mut Connection) -> Result<Vec<RowsInHold>, sqlx::Erro
     let query = sqlx::query!(
         r#"-- store::rows_in_hold
            SELECT tenant_id, id, name, to_jsonb(why_rows_wait(id)) AS "why: sqlx::types::Json<RowsWait>" FROM destinations
-           WHERE id IN (SELECT destination_id FROM row_records WHERE retired_at IS NULL AND send <> 'all') ORDER BY name"#
+           WHERE id IN (SELECT destination_id FROM ledgers WHERE retired_at IS NULL AND send <> 'all') ORDER BY name"#
     );
     let found = query.fetch_all(connection).await?.into_iter().map(|row| RowsInHold {
         tenant: row.tenant_id,
@@ -224,6 +224,6 @@ async fn rows(connection: &mut Connection) -> Result<Vec<RowsInHold>, sqlx::Erro
     Ok(found.collect())
 }
 
-async fn standing_orders(connection: &mut Connection) -> Result<Vec<OrderInHold>, sqlx::Error> {
+async fn automatic_retries(connection: &mut Connection) -> Result<Vec<OrderInHold>, sqlx::Error> {
     sqlx::query_file_as!(OrderInHold, "src/restores/orders_in_hold.sql").fetch_all(connection).await
 }

@@ -24,7 +24,7 @@ WITH settled AS (
                  OR job.id = job_blocking_order(job.destination_id)
                  OR (job.status = 'Failed' AND pending_automatic_retry(job) IS NOT NULL)
                  -- A purged job counts as one that may have arrived, which would make this delivery's rows unconfirmed.
-                 OR (job.failure_reason = 'OriginalDelivered' AND EXISTS (SELECT FROM row_records WHERE destination_id = job.destination_id)
+                 OR (job.failure_reason = 'OriginalDelivered' AND EXISTS (SELECT FROM ledgers WHERE destination_id = job.destination_id)
                      AND (SELECT state FROM delivery_state(job.tenant_id, main_delivery_key(job))) NOT IN ('dismissed', 'delivered'))
                  OR job.created_at > recent.since
                  OR (job.status = 'Rejected' AND job.woken_at > recent.since)

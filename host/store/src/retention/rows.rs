@@ -1,4 +1,4 @@
-//! Purges old rows from the ledgers (`row_records`) of destinations that set `keep_rows`. It removes the entries of a
+//! Purges old rows from the ledgers (`ledgers`) of destinations that set `keep_rows`. It removes the entries of a
 //! batch, and keeps the batch itself.
 
 use super::owner::{OwnerSession, sort};
@@ -8,7 +8,7 @@ use crate::database::error::StoreError;
 pub async fn expiring_ledgers(session: &mut OwnerSession) -> Result<Vec<i32>, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::expiring_ledgers
-         SELECT known.id FROM row_records AS known JOIN destinations ON destinations.id = destination_id
+         SELECT known.id FROM ledgers AS known JOIN destinations ON destinations.id = destination_id
          WHERE rules #>> '{rows,keep_seconds}' IS NOT NULL ORDER BY known.id"
     );
     query.fetch_all(&mut session.0).await.map_err(sort)
@@ -58,7 +58,7 @@ async fn audit(session: &mut OwnerSession, ledger: i32) -> Result<(), StoreError
          INSERT INTO audit (tenant_id, actor, action, target, origin, outcome)
          SELECT tenant_id, session_user, 'retention.purge', 'the record of old rows of ' || name,
                 coalesce(host(inet_client_addr()), 'local socket'), 'Done'
-         FROM row_records AS known JOIN destinations ON destinations.id = destination_id WHERE known.id = $1",
+         FROM ledgers AS known JOIN destinations ON destinations.id = destination_id WHERE known.id = $1",
         ledger
     );
     query.execute(&mut session.0).await.map(drop).map_err(sort)

@@ -68,18 +68,18 @@ pub struct ComparedRows<'a> {
 }
 
 /// The scopes of the jobs that have delivered within this time, and that of the last one. The newest come first.
-pub async fn last_scopes(pool: &Pool, record: i32, within: Duration) -> Result<Vec<serde_json::Value>, StoreError> {
+pub async fn last_scopes(pool: &Pool, ledger: i32, within: Duration) -> Result<Vec<serde_json::Value>, StoreError> {
     let query = sqlx::query_scalar!(
         "-- store::last_scopes
          SELECT job.scope FROM (
              SELECT job_id, began_at, max(began_at) OVER () AS latest
-             FROM (SELECT DISTINCT scope_digest AS digest FROM row_batches WHERE record_id = $1) AS scopes, LATERAL (
-                 SELECT (batch).* FROM (SELECT batch FROM row_batches AS batch WHERE record_id = $1 AND scope_digest = digest AND kind = 'file'
+             FROM (SELECT DISTINCT scope_digest AS digest FROM row_batches WHERE ledger_id = $1) AS scopes, LATERAL (
+                 SELECT (batch).* FROM (SELECT batch FROM row_batches AS batch WHERE ledger_id = $1 AND scope_digest = digest AND kind = 'file'
                                         ORDER BY id DESC OFFSET 0) AS earlier
                  WHERE batch_has_arrived(batch) LIMIT 1) AS last) AS delivered
          JOIN export_jobs AS job ON job.id = job_id
          WHERE began_at >= least(latest, statement_timestamp() - make_interval(secs => $2)) ORDER BY began_at DESC",
-        record, within.as_secs_f64()
+        ledger, within.as_secs_f64()
     );
     run!(pool, "last_scopes", query.fetch_all)
 }
@@ -117,14 +117,14 @@ pub struct DeliveredPeriods {
 /// The periods of one scope whose files have arrived, for a balance that checks back as far as `reach`.
 pub async fn delivered_periods(
     pool: &Pool,
-    record: i32,
+    ledger: i32,
     scope: &str,
     reach: Duration,
 ) -> Result<DeliveredPeriods, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::delivered_periods
            SELECT delivered_periods($1, $2, make_interval(secs => $3)) AS "answer!: Json<DeliveredPeriods>""#,
-        record,
+        ledger,
         scope,
         reach.as_secs_f64()
     );
@@ -132,22 +132,22 @@ pub async fn delivered_periods(
 }
 
 /// True if a balance has found that a wider period changes the rows of this version of the ledger's query.
-pub async fn is_unbalanced(pool: &Pool, record: i32, query_digest: &str) -> Result<bool, StoreError> {
+pub async fn is_unbalanced(pool: &Pool, ledger: i32, query_digest: &str) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::is_unbalanced
-           SELECT EXISTS (SELECT FROM row_records WHERE id = $1 AND unbalanced_query = $2) AS "is_unbalanced!""#,
-        record,
+           SELECT EXISTS (SELECT FROM ledgers WHERE id = $1 AND unbalanced_query = $2) AS "is_unbalanced!""#,
+        ledger,
         query_digest
     );
     run!(pool, "is_unbalanced", query.fetch_one)
 }
 
 /// Records what [`is_unbalanced`] returns. Later data may not show the difference any more.
-pub async fn mark_unbalanced(pool: &Pool, record: i32, query_digest: &str) -> Result<(), StoreError> {
+pub async fn mark_unbalanced(pool: &Pool, ledger: i32, query_digest: &str) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::mark_unbalanced
          SELECT FROM mark_unbalanced($1, $2)",
-        record,
+        ledger,
         query_digest
     );
     run!(pool, "mark_unbalanced", query.execute).map(drop)
@@ -157,7 +157,7 @@ pub async fn mark_unbalanced(pool: &Pool, record: i32, query_digest: &str) -> Re
 /// Returns `None` in recovery mode, or while the ledger needs a person's decision.
 pub async fn begin(
     pool: &Pool,
-    record: i32,
+    ledger: i32,
     asked: &AskedQuery,
     reach: Duration,
     periods: Option<[time::OffsetDateTime; 2]>,
@@ -165,7 +165,7 @@ pub async fn begin(
     let query = sqlx::query_scalar!(
         r#"-- store::begin_balance
            SELECT coalesce(begin_balance($1, $2, make_interval(secs => $3), $4, $5), 'null') AS "answer!: Json<Option<BegunBalance>>""#,
-        record,
+        ledger,
         Json(asked) as _,
         reach.as_secs_f64(),
         periods.map(|[start, _]| start),

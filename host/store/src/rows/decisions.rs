@@ -15,22 +15,22 @@ use crate::database::statement::run;
 use crate::restores::finding::Finding;
 
 /// The value that `:delivered_until` would get now. `scope` is that of an [`AskedQuery`](super::AskedQuery).
-pub async fn next_start(pool: &Pool, record: i32, scope: &str) -> Result<OffsetDateTime, StoreError> {
+pub async fn next_start(pool: &Pool, ledger: i32, scope: &str) -> Result<OffsetDateTime, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::next_start_of_rows
-           SELECT delivered_until(id, sha256(secret || convert_to($2, 'UTF8'))) AS "start!" FROM row_records WHERE id = $1"#,
-        record,
+           SELECT delivered_until(id, sha256(secret || convert_to($2, 'UTF8'))) AS "start!" FROM ledgers WHERE id = $1"#,
+        ledger,
         scope
     );
     run!(pool, "next_start_of_rows", query.fetch_one)
 }
 
 /// True if a file with rows of this ledger was not settled when a build or decision last checked.
-pub async fn has_unsettled_files(pool: &Pool, record: i32) -> Result<bool, StoreError> {
+pub async fn has_unsettled_files(pool: &Pool, ledger: i32) -> Result<bool, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::has_unsettled_row_files
-           SELECT EXISTS (SELECT FROM row_batches WHERE record_id = $1 AND is_open AND kind = 'file') AS "has!""#,
-        record
+           SELECT EXISTS (SELECT FROM row_batches WHERE ledger_id = $1 AND is_open AND kind = 'file') AS "has!""#,
+        ledger
     );
     run!(pool, "has_unsettled_row_files", query.fetch_one)
 }
@@ -44,14 +44,14 @@ pub struct Standing {
     pub open: i64,
 }
 
-pub async fn standing(pool: &Pool, record: i32, keys: &[Uuid], digests: &[i64]) -> Result<Standing, StoreError> {
+pub async fn standing(pool: &Pool, ledger: i32, keys: &[Uuid], digests: &[i64]) -> Result<Standing, StoreError> {
     let query = sqlx::query_as!(
         Standing,
         r#"-- store::status_of_rows
            SELECT count(*) FILTER (WHERE one IN ('new', 'held')) AS "new!", count(*) FILTER (WHERE one = 'changed') AS "changed!",
                   count(*) FILTER (WHERE one = 'open') AS "open!"
            FROM unnest(classify_rows($1, $2, $3)) AS one"#,
-        record,
+        ledger,
         keys,
         digests
     );
@@ -60,27 +60,27 @@ pub async fn standing(pool: &Pool, record: i32, keys: &[Uuid], digests: &[i64]) 
 
 /// The key digests of a ledger's rows that are in a job's file, without those that are owed again or were marked to be
 /// sent again.
-pub async fn keys_in_file(pool: &Pool, record: i32, job: Uuid) -> Result<Vec<Uuid>, StoreError> {
+pub async fn keys_in_file(pool: &Pool, ledger: i32, job: Uuid) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::row_keys_in_file
            SELECT entry.key AS "key!"
            FROM export_jobs AS job, rows_in_file_of(job) AS carried, row_batches AS batch, row_entries AS entry
-           WHERE job.id = $2 AND batch.id = carried.batch_id AND batch.record_id = $1 AND entry.batch_id = batch.id
+           WHERE job.id = $2 AND batch.id = carried.batch_id AND batch.ledger_id = $1 AND entry.batch_id = batch.id
              AND entry.position <@ carried.positions AND entry.position <@ batch.held AND entry.released_by IS NULL
              -- A newer version makes up for a refused one.
              AND (entry.is_current OR (SELECT latest_contradiction($2)) IS NULL)"#,
-        record,
+        ledger,
         job
     );
     run!(pool, "row_keys_in_file", query.fetch_all)
 }
 
 /// Marks rows to be sent again. It is safe to repeat the call.
-pub async fn release(pool: &Pool, record: i32, keys: &[Uuid], by: &str, reason: &str) -> Result<(), StoreError> {
+pub async fn release(pool: &Pool, ledger: i32, keys: &[Uuid], by: &str, reason: &str) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::release_rows
          SELECT FROM mark_rows_to_send_again($1, $2, $3, $4)",
-        record,
+        ledger,
         keys,
         by,
         reason
@@ -244,7 +244,7 @@ pub async fn send_unconfirmed_again(pool: &Pool, job: Uuid, by: &str, reason: &s
 /// Sends or writes off some of the rows that only a balance has found, and returns how many.
 pub async fn decide_about_missed_rows(
     pool: &Pool,
-    record: i32,
+    ledger: i32,
     sends: bool,
     by: &str,
     reason: &str,
@@ -252,7 +252,7 @@ pub async fn decide_about_missed_rows(
     let query = sqlx::query_scalar!(
         r#"-- store::decide_about_missed_rows
            SELECT decide_about_missed_rows($1, $2, $3, $4) AS "answer!""#,
-        record,
+        ledger,
         sends,
         by,
         reason
@@ -281,22 +281,22 @@ pub async fn unknown(pool: &Pool, keys: &[Uuid]) -> Result<Vec<Uuid>, StoreError
 }
 
 /// Makes jobs wait until a person has confirmed the ledger.
-pub async fn doubt(pool: &Pool, record: i32) -> Result<(), StoreError> {
+pub async fn doubt(pool: &Pool, ledger: i32) -> Result<(), StoreError> {
     let query = sqlx::query!(
         "-- store::require_ledger_confirmation
          SELECT FROM require_ledger_confirmation($1)",
-        record
+        ledger
     );
     run!(pool, "require_ledger_confirmation", query.execute).map(drop)
 }
 
 /// The key digests of a ledger's rows in a file that the partner has refused as a whole, without those that the partner
 /// has accepted in another file.
-pub async fn keys_in_refused_file(pool: &Pool, record: i32, job: Uuid) -> Result<Vec<Uuid>, StoreError> {
+pub async fn keys_in_refused_file(pool: &Pool, ledger: i32, job: Uuid) -> Result<Vec<Uuid>, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::keys_in_refused_file
-           SELECT key AS "key!" FROM refused_entries($2, true) WHERE (SELECT record_id FROM row_batches WHERE id = batch_id) = $1"#,
-        record,
+           SELECT key AS "key!" FROM refused_entries($2, true) WHERE (SELECT ledger_id FROM row_batches WHERE id = batch_id) = $1"#,
+        ledger,
         job
     );
     run!(pool, "keys_in_refused_file", query.fetch_all)

@@ -1,7 +1,7 @@
 //! The statements that read and write the ledger, Waybill's list of sent and owed rows. Its rules are SQL functions
 //! (`sql/ledger/`, `sql/rows/`), because builds on all hosts share it.
 //!
-//! Each query with a row key has its own ledger. The table is `row_records`, so a parameter named `record` is the id of
+//! Each query with a row key has its own ledger. The table is `ledgers`, so a parameter named `record` is the id of
 //! a ledger. A batch is the rows of one query in one build, skip or balance. Rows are passed as `keys`, the digests of
 //! their row keys, and `digests`, the digests of their values.
 
@@ -11,11 +11,11 @@ pub mod decisions;
 pub mod figures;
 pub mod first_file;
 pub mod labels;
+pub mod ledgers;
 pub mod lists;
 pub mod of_job;
 pub mod owed;
 pub mod preview;
-pub mod records;
 pub mod search;
 mod take;
 

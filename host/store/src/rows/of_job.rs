@@ -9,11 +9,11 @@ use uuid::Uuid;
 use waybill_rules::rows::SendRule;
 
 use super::owed::WhyOwed;
+use crate::attention::problems::FileState;
 use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 use crate::database::statement::run;
 use crate::database::timestamp::Timestamp;
-use crate::owed::problems::FileState;
 use crate::piece_content::{MASK, is_amount_masked};
 
 /// The rows of a job whose destination has a `row_key`.
@@ -179,15 +179,15 @@ pub(crate) async fn mask_sums(pool: &Pool, job: Uuid, sums: &mut [AmountSum]) ->
 }
 
 /// Those of these jobs whose builds may have left rows owed, or whose builders have dropped rows.
-pub async fn with_debts(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
+pub async fn with_owed_rows(pool: &Pool, jobs: &[Uuid]) -> Result<Vec<Uuid>, StoreError> {
     if jobs.is_empty() {
         return Ok(Vec::new());
     }
     let query = sqlx::query_scalar!(
-        r#"-- store::job_has_debts
+        r#"-- store::job_has_owed_rows
            SELECT asked.id AS "job!" FROM unnest((SELECT $1::uuid[])) AS asked (id)
-           WHERE EXISTS (SELECT FROM row_batches WHERE job_id = asked.id AND has_debts OFFSET 0)"#,
+           WHERE EXISTS (SELECT FROM row_batches WHERE job_id = asked.id AND has_owed_rows OFFSET 0)"#,
         jobs
     );
-    run!(pool, "job_has_debts", query.fetch_all)
+    run!(pool, "job_has_owed_rows", query.fetch_all)
 }

@@ -60,7 +60,8 @@ pub enum RowStanding {
 
 /// The summary of a destination's ledgers.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
-pub struct RecordSummary {
+#[schemars(rename = "RecordSummary")]
+pub struct LedgerSummary {
     /// How many rows are owed, apart from refused ones and those that are still in their first file.
     pub owed: BTreeMap<WhyOwed, u64>,
     /// How many more are owed because the partner has refused them, and nobody has retried them or written them off.
@@ -133,10 +134,10 @@ pub struct LookedUpRow {
 }
 
 /// Leaves `change` empty. [`super::change::read`] has the facts for it.
-pub async fn summary(pool: &Pool, destination: Uuid) -> Result<RecordSummary, StoreError> {
+pub async fn summary(pool: &Pool, destination: Uuid) -> Result<LedgerSummary, StoreError> {
     let query = sqlx::query_scalar!(
         r#"-- store::describe_ledger_of
-           SELECT describe_ledger_of($1) AS "answer!: Json<RecordSummary>""#,
+           SELECT describe_ledger_of($1) AS "answer!: Json<LedgerSummary>""#,
         destination
     );
     Ok(run!(pool, "describe_ledger_of", query.fetch_one)?.0)

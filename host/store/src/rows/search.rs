@@ -49,26 +49,26 @@ pub async fn rows_with(
 
 /// A column by which the rows of a ledger can be found.
 pub struct SearchColumn {
-    pub record: i32,
+    pub ledger: i32,
     /// `None` stands for the row key.
     pub column: Option<String>,
     /// `None` if no value is recorded yet.
     pub since: Option<Timestamp>,
 }
 
-pub async fn columns(pool: &Pool, records: &[i32]) -> Result<Vec<SearchColumn>, StoreError> {
+pub async fn columns(pool: &Pool, ledgers: &[i32]) -> Result<Vec<SearchColumn>, StoreError> {
     let query = sqlx::query_as!(
         SearchColumn,
         r#"-- store::search_columns
-           SELECT known.id AS record, one.name AS column, CASE WHEN one.since IS NOT NULL THEN greatest(one.since, purged_until) END AS "since: _"
-           FROM row_records AS known, LATERAL (
-               SELECT NULL AS name, (SELECT began_at FROM row_batches WHERE record_id = known.id ORDER BY id LIMIT 1) AS since
+           SELECT known.id AS ledger, one.name AS column, CASE WHEN one.since IS NOT NULL THEN greatest(one.since, purged_until) END AS "since: _"
+           FROM ledgers AS known, LATERAL (
+               SELECT NULL AS name, (SELECT began_at FROM row_batches WHERE ledger_id = known.id ORDER BY id LIMIT 1) AS since
                UNION ALL
                SELECT name, (searchable_since ->> name)::timestamptz
                FROM jsonb_array_elements_text((SELECT rules -> 'rows' -> 'queries' -> query -> 'find_by' FROM destinations WHERE id = destination_id)) AS name
            ) AS one
            WHERE known.id = ANY ($1)"#,
-        records
+        ledgers
     );
     run!(pool, "search_columns", query.fetch_all)
 }
@@ -77,7 +77,7 @@ pub async fn columns(pool: &Pool, records: &[i32]) -> Result<Vec<SearchColumn>, 
 #[derive(Debug, Deserialize)]
 pub struct RowFacts {
     /// `None` if no ledger knows the row.
-    pub record: Option<i32>,
+    pub ledger: Option<i32>,
     pub is_withdrawn: bool,
     /// Present if it is owed, and in no file.
     pub owed: Option<OwedFacts>,
@@ -141,7 +141,7 @@ pub async fn invalid_rows(pool: &Pool, job: Uuid) -> Result<Vec<InvalidRow>, Sto
 
 /// Those of the requested rows that belong to one ledger, and that were found with the same parameters.
 pub struct RowsOfLedger {
-    pub record: i32,
+    pub ledger: i32,
     pub keys: Vec<Uuid>,
     /// A value of `:delivered_until` with which the query has returned each of them.
     pub since: OffsetDateTime,
@@ -154,15 +154,15 @@ pub async fn by_ledger(pool: &Pool, keys: &[Uuid]) -> Result<Vec<RowsOfLedger>, 
     let query = sqlx::query_as!(
         RowsOfLedger,
         r#"-- store::rows_by_ledger
-           SELECT record_id AS "record!", array_agg(key) AS "keys!", min(coalesce(least(since, horizon), 'epoch')) AS "since!",
+           SELECT ledger_id AS "ledger!", array_agg(key) AS "keys!", min(coalesce(least(since, horizon), 'epoch')) AS "since!",
                   job.scope AS "scope?"
            FROM unnest($1::uuid[]) AS key
            CROSS JOIN LATERAL (SELECT * FROM batches_with_row(key) ORDER BY kind = 'file' DESC, id DESC LIMIT 1) AS batch
            LEFT JOIN LATERAL (
                SELECT scope FROM export_jobs WHERE id = coalesce(batch.job_id, (
-                   SELECT job_id FROM row_batches WHERE record_id = batch.record_id AND kind = 'file' ORDER BY id DESC LIMIT 1))
+                   SELECT job_id FROM row_batches WHERE ledger_id = batch.ledger_id AND kind = 'file' ORDER BY id DESC LIMIT 1))
                OFFSET 0) AS job ON true
-           GROUP BY record_id, job.scope ORDER BY max(batch.id) DESC"#,
+           GROUP BY ledger_id, job.scope ORDER BY max(batch.id) DESC"#,
         keys
     );
     run!(pool, "rows_by_ledger", query.fetch_all)

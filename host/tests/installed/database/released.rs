@@ -116,7 +116,7 @@ async fn the_database_of_0_7_0_is_migrated_with_every_row_and_every_job_is_expla
         installation
             .ok(&format!("waybill plugin inspect {}/tests/released/bundles-0.7.0/{bundle}", repository().display()));
     }
-    let unconfirmed = "psql $DB -Atc 'SELECT count(*) > 0, count(*) - count(confirmed_at) FROM row_records'";
+    let unconfirmed = "psql $DB -Atc 'SELECT count(*) > 0, count(*) - count(confirmed_at) FROM ledgers'";
     assert_eq!(installation.ok(unconfirmed).stdout, "t|0\n");
     installation.run("waybill row find E7").says(0, &["refused it", "for resending"]);
     installation.run("waybill status").says(4, &["dues", "halves"]);
@@ -192,6 +192,7 @@ async fn migrated(database: &Database, version: &str, first_migration: &str) -> 
         if columns.starts_with("public.applied_definitions ") {
             continue;
         }
+        let columns = with_new_names(columns);
         let now = installation.ok(&format!("psql $DB -c 'COPY {columns} TO stdout'")).stdout;
         for row in rows.lines().take_while(|row| *row != "\\.") {
             assert!(now.lines().any(|line| line == row), "{columns} lost {row}");
@@ -227,4 +228,22 @@ fn download_a_kept_file(installation: &Installation) -> anyhow::Result<()> {
     let content = std::fs::read(installation.path("kept"))?;
     assert_eq!(Sha256(sha2::Sha256::digest(content).into()).to_string(), sha256);
     Ok(())
+}
+
+/// Applies the renamings of migration 0136 to a dump's `public.TABLE (COLUMN, COLUMN)`.
+fn with_new_names(columns: &str) -> String {
+    let migration = include_str!("../../../../migrations/0136_names_of_the_manual.sql");
+    let renamings = migration.lines().filter_map(|line| line.strip_prefix("ALTER TABLE ")?.strip_suffix(';'));
+    let mut words: Vec<_> = columns.trim_start_matches("public.").split([' ', '(', ')', ',']).collect();
+    words.retain(|word| !word.is_empty());
+    for renaming in renamings {
+        match renaming.split(' ').collect::<Vec<_>>()[..] {
+            [table, "RENAME", "TO", new] if table == words[0] => words[0] = new,
+            [table, "RENAME", old, "TO", new] if table == words[0] => {
+                words.iter_mut().filter(|word| **word == old).for_each(|word| *word = new);
+            }
+            _ => {}
+        }
+    }
+    format!("{} ({})", words[0], words[1..].join(", "))
 }

@@ -15,7 +15,7 @@ async fn outdated_host(acme: &SftpPartner) -> anyhow::Result<Process> {
     host.logs("the bundle is served").await.map(|()| host)
 }
 
-fn has_a_schedule_in_force(acme: &SftpPartner) -> bool {
+fn has_an_active_schedule(acme: &SftpPartner) -> bool {
     acme.ok("waybill partner show acme --json").json()["destination"]["schedules"][0]["removed"] == false
 }
 
@@ -45,9 +45,9 @@ async fn a_host_that_starts_with_an_older_file_does_not_change_the_active_versio
     acme.ok("mv old unseen; cp -r unseen old");
     acme.edit("old/acme/destinations.toml", "scope = ['unseen']", "scope = []");
     let outdated = outdated_host(&acme).await?;
-    assert!(!has_a_schedule_in_force(&acme));
+    assert!(!has_an_active_schedule(&acme));
     let current = acme.serve(&["acme"]).await?;
-    assert!(has_a_schedule_in_force(&acme));
+    assert!(has_an_active_schedule(&acme));
     outdated.logs(DIFFERS).await?;
     more_files(&acme, 2).await?;
     outdated.stop();
@@ -68,7 +68,7 @@ async fn a_host_that_starts_with_an_older_file_does_not_change_the_active_versio
 async fn neither_an_error_nor_an_outdated_copy_undoes_encryption_but_an_edit_does() -> anyhow::Result<()> {
     const MANIFEST: &str = "partners/acme/partner.toml";
     let acme = SftpPartner::new(&[KEEPS]).await?;
-    let in_force = || acme.ok("waybill partner show acme --json").json()["destination"]["protection"].to_string();
+    let active = || acme.ok("waybill partner show acme --json").json()["destination"]["protection"].to_string();
     gpg(&acme, "key bank future-default default never; gpg -a --export >bank.asc");
     acme.ok(&format!("cp -r partners old; sed -i '1i revision = 3' {MANIFEST}; cp -r partners numbered"));
     let current = acme.host().await?;
@@ -102,7 +102,7 @@ async fn neither_an_error_nor_an_outdated_copy_undoes_encryption_but_an_edit_doe
     let outdated = outdated_host(&acme).await?;
     acme.edit("old/acme/destinations.toml", "scope = []", "scope = ['new']");
     outdated.logs("the changed bundle is served").await?;
-    assert_eq!(in_force(), r#"["encryption"]"#);
+    assert_eq!(active(), r#"["encryption"]"#);
     outdated.stop();
     let current = acme.serve(&["acme"]).await?;
     acme.becomes(&job, "Completed").await?;
@@ -112,7 +112,7 @@ async fn neither_an_error_nor_an_outdated_copy_undoes_encryption_but_an_edit_doe
     // Reverting counts as deliberate in a directory that had the active version, with or without a running host.
     acme.ok(&format!("cp {MANIFEST} encrypted.toml; cp old/acme/partner.toml {MANIFEST}"));
     let current = acme.serve(&["acme"]).await?;
-    assert_eq!(in_force(), "[]");
+    assert_eq!(active(), "[]");
     acme.ok(&format!("cp encrypted.toml {MANIFEST}"));
     current.logs("partner.toml.options.recipients added").await?;
 
@@ -127,7 +127,7 @@ async fn neither_an_error_nor_an_outdated_copy_undoes_encryption_but_an_edit_doe
     unknown.stop();
     let outdated = outdated_host(&acme).await?;
     outdated.logs(DIFFERS).await?;
-    assert_eq!(in_force(), r#"["encryption","approval"]"#);
+    assert_eq!(active(), r#"["encryption","approval"]"#);
     Ok(())
 }
 

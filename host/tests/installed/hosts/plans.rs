@@ -21,7 +21,7 @@ async fn a_plan_changes_nothing_and_the_host_then_does_what_it_said() -> anyhow:
     assert_eq!(acme.count("destinations"), 0);
     let _host = acme.host().await?;
     acme.delivered("a").await?;
-    let stored = || acme.ok("psql $DB -c 'TABLE destination_versions' -c 'TABLE row_records' -c 'TABLE audit'").stdout;
+    let stored = || acme.ok("psql $DB -c 'TABLE destination_versions' -c 'TABLE ledgers' -c 'TABLE audit'").stdout;
     let before = stored();
     plan(&acme, "", "--fail-on change").says(0, &["No changes"]);
     for (edit, code, words) in [

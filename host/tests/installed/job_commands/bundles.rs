@@ -125,7 +125,7 @@ async fn plg_02_a_bundle_that_hosts_refuse_is_neither_shown_nor_checked_as_if_it
         waybill(&host, &["partner", "check", "nobody"]).await?.says(3, &["NotFound"]);
         std::fs::write(acme.join(file), good)?;
     }
-    let recorded: i64 = sqlx::query_scalar("SELECT count(*) FROM destination_checks").fetch_one(&host.admin).await?;
+    let recorded: i64 = sqlx::query_scalar("SELECT count(*) FROM server_checks").fetch_one(&host.admin).await?;
     assert_eq!(recorded, 0);
     waybill(&host, &["partner", "check", "acme"]).await?.says(0, &["Agrees"]);
     Ok(())

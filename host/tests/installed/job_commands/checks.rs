@@ -189,7 +189,7 @@ async fn del_05_a_missing_folder_is_named_and_acknowledgments_in_a_folder_of_the
 
     // A passing check does not end a pause that failed deliveries have caused.
     sqlx::query(
-        "UPDATE destinations SET pause_failures = 3, paused_at = clock_timestamp(), paused_until = clock_timestamp() + interval '1 hour'",
+        "UPDATE destinations SET pause_failures = 3, unreachable_since = clock_timestamp(), unreachable_until = clock_timestamp() + interval '1 hour'",
     )
     .execute(&host.admin)
     .await?;

@@ -68,6 +68,8 @@ async fn the_short_form_and_the_receipt_never_leave_out_a_refusal() -> anyhow::R
     acme.tells(&job, "refused it").await?;
     let told = in_short(&acme, &job, 100, &["had reached acme", "waybill job create --destination acme"]);
     assert_eq!(told.stdout.lines().next(), Some("acme refused PO-1.csv: wrong totals."));
+    acme.until("psql $DB -Atc 'SELECT why FROM problems'", "refused").await?.omits(&["wrong totals"]);
+    acme.run("waybill status").says(4, &["PO-1. The partner refused this file: wrong totals."]);
     acme.run(&format!("waybill job receipt {job}"))
         .says(0, &["verified. The partner refused this file: wrong totals."]);
 

@@ -80,7 +80,7 @@ async fn plg_01_a_partner_is_checked_shown_and_enabled() -> anyhow::Result<()> {
         );
     }
     let row: (String, Value, Value, Value, Option<String>) = sqlx::query_as(
-        "SELECT requested_by, server, proof, seen, problem FROM destination_checks WHERE finished_at IS NOT NULL",
+        "SELECT requested_by, server, proof, seen, problem FROM server_checks WHERE finished_at IS NOT NULL",
     )
     .fetch_one(&host.admin)
     .await?;
@@ -305,9 +305,8 @@ async fn plg_08_a_check_that_is_not_possible_says_why_and_reveals_no_secret() ->
     drop(server);
     let unreachable = check(&host).await?;
     unreachable.says(5, &["NotPossible", "cannot be reached"]);
-    let problems: Vec<String> = sqlx::query_scalar("SELECT problem FROM destination_checks ORDER BY finished_at")
-        .fetch_all(&host.admin)
-        .await?;
+    let problems: Vec<String> =
+        sqlx::query_scalar("SELECT problem FROM server_checks ORDER BY finished_at").fetch_all(&host.admin).await?;
     assert_eq!(problems.len(), 2, "{problems:?}");
     enable(&host).await?.refuses(4, "Refused").says(4, &["last check", "cannot be reached"]);
     for said in [&refused.said, &unreachable.said].into_iter().chain(&problems) {

@@ -5,8 +5,8 @@ use waybill_tests::{ApiHost, SftpPartner, wait};
 
 use super::resends::{add_row, with_table};
 use super::set_faults::{delivery_state, with_members};
+use crate::attention::messages::mail_server;
 use crate::database::recoveries::{recover, restore};
-use crate::owed::messages::mail_server;
 use crate::rows::dump_while_stopped;
 
 const REASON: &str = "the total is wrong";

@@ -39,7 +39,7 @@ async fn destinations_that_share_a_source_try_its_password_once_and_resume_toget
 
     source.sql("CREATE DATABASE copy; GRANT SELECT ON copy.* TO reader@'%'").await?;
     acme.ok(&format!("sed -i s/crm/copy/ source.url; {send}"));
-    acme.until("psql $DB -Atc 'SELECT count(question) FROM row_records'", "3").await?;
+    acme.until("psql $DB -Atc 'SELECT count(question) FROM ledgers'", "3").await?;
     acme.ok("waybill partner resume one --answer no --dry-run").omits(&["two", "three"]);
     acme.ok("for name in one two three; do waybill partner resume $name --answer yes --reason moved; done");
     acme.completes(6).await?;

@@ -210,3 +210,12 @@ async fn a_new_version_of_a_row_does_not_undo_its_write_off() -> anyhow::Result<
     assert_eq!(totals(&acme, "job:a state:written-off"), (2, "30".to_owned()));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_key_of_a_retried_file_finds_its_rows() -> anyhow::Result<()> {
+    let acme = ApiHost::of(bank("", "").await?, "").await?;
+    acme.unsent("monday").await?;
+    acme.ok("waybill job retry monday --reason fixed --wait");
+    assert_eq!(totals(&acme, "job:monday").0, 4);
+    Ok(())
+}

@@ -8,9 +8,9 @@ use waybill_tests::sftp_server::{Action, Fault, Gate, When};
 use waybill_tests::{ApiHost, SftpPartner, wait};
 
 use super::{DESTINATIONS, MANIFEST, add, dump_while_stopped, lines, payments, sql, state};
+use crate::attention::messages::mail_server;
 use crate::kept_files::set_faults::delivery_state;
 use crate::kept_files::statements::zone_at_noon;
-use crate::owed::messages::mail_server;
 
 const BY_ORDER: &str = "name = 'order-{value}.csv'\npieces = { by = 'id' }";
 const RUN: &str = "waybill job create --destination acme --wait --timeout 2min --key";

@@ -15,7 +15,7 @@ async fn with_short_memory() -> anyhow::Result<SftpPartner> {
 async fn purge_everything(acme: &SftpPartner) -> anyhow::Result<()> {
     acme.database.pass("70 days").await?;
     let _host = acme.serve(&["acme"]).await?;
-    let purged = "SELECT 'purged', count(purged_until) FROM row_records";
+    let purged = "SELECT 'purged', count(purged_until) FROM ledgers";
     acme.until(&format!("waybill purge --admin-url $DB; psql $DB -Atc \"{purged}\""), "purged|1").await.map(drop)
 }
 

@@ -104,7 +104,7 @@ impl Registrar {
     ) -> Result<Option<String>, RegistrarError> {
         let ServedDestination { bundle, destination } = served;
         let mut difference = mismatch.difference;
-        if self.pool.role() != Role::Recovery && mismatch.may_take_effect && !mismatch.is_in_force {
+        if self.pool.role() != Role::Recovery && mismatch.may_take_effect && !mismatch.is_active {
             let alone = with_only(bundle, |one| one.id == destination.id);
             let mut joined = self.join(alone.as_slice(), |_| occasion).await?;
             // Destinations that have swapped their names can only be written together.

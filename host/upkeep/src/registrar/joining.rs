@@ -97,7 +97,7 @@ pub(super) async fn join(
         } else if new.revision == 0 {
             JoinOutcome::Joined
         } else if old.revision > new.revision {
-            JoinOutcome::Older { in_force: old.revision }
+            JoinOutcome::Older { active: old.revision }
         } else if old.revision == new.revision && !differ.is_empty() {
             JoinOutcome::SameRevision { differ }
         } else {
@@ -121,7 +121,7 @@ pub(super) fn refusal(bundle: &Bundle, id: Uuid, joining: &JoinOutcome) -> Optio
 pub(super) fn newer_in_database(bundle: &Bundle, answers: &[(Uuid, JoinOutcome)]) -> Option<u32> {
     let own = answers.iter().filter(|(id, _)| bundle.destination(*id).is_some());
     let newer = own.filter_map(|(_, joining)| match joining {
-        JoinOutcome::Older { in_force } => u32::try_from(*in_force).ok(),
+        JoinOutcome::Older { active } => u32::try_from(*active).ok(),
         _ => None,
     });
     newer.max()

@@ -10,7 +10,7 @@ use waybill_plugin::{Bundle, PluginError, Plugins, Registry, Scanner, ServedDest
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::job::facts::Sha256;
 use waybill_store::Pool;
-use waybill_store::in_force::InForce;
+use waybill_store::active_versions::ActiveVersion;
 
 use super::joining::with_only;
 use super::state::{Candidate, State};
@@ -56,7 +56,7 @@ impl Proposal {
     }
 
     /// False if the directory certainly lacks this destination, even among those that it cannot load.
-    pub fn may_have(&self, known: &InForce) -> bool {
+    pub fn may_have(&self, known: &ActiveVersion) -> bool {
         self.unread.iter().any(|(partner, _)| *partner == known.partner)
             || self.bundles().any(|bundle| {
                 bundle.destination(known.id).is_some()

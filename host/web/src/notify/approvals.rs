@@ -3,8 +3,8 @@
 
 use waybill_operations::text::row_words::sums_and_rows;
 use waybill_rules::ids::{DestinationId, TenantId};
+use waybill_store::attention::incidents::AwaitedApproval;
 use waybill_store::events::Event;
-use waybill_store::owed::incidents::AwaitedApproval;
 
 use super::message::{Message, more, paragraph, partner, subject};
 use crate::links::ConsoleAddress;

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use url::Url;
 use uuid::Uuid;
 use waybill_outbox::{DispatcherSettings, Drain, DrainPolicy, Emission, Emitter};
-use waybill_store::owed::incidents;
+use waybill_store::attention::incidents;
 use waybill_store::piece_content::PieceContent;
 use waybill_store::{ClaimedEntry, Pool, StoreError, events};
 use waybill_telemetry::log::error_chain;

@@ -1,13 +1,13 @@
 //! Composes the messages that announce an incident and its end, for any kind of channel.
 
-use waybill_operations::owed::states::{FileState, detail, label};
+use waybill_operations::attention::states::{FileState, detail, label};
 use waybill_operations::text::titles;
 use waybill_operations::text::words::{bounded, counted};
 use waybill_rules::attention::{AttentionKind, Source};
 use waybill_rules::ids::{DestinationId, TenantId};
 use waybill_rules::zone::Zone;
+use waybill_store::attention::incidents::{Incident, IncidentFile};
 use waybill_store::events::Event;
-use waybill_store::owed::incidents::{Incident, IncidentFile};
 
 use crate::links::ConsoleAddress;
 
@@ -90,7 +90,7 @@ fn of_findings(incident: &Incident, kind: &AttentionKind, console: &ConsoleAddre
     if let Some(last) = paragraphs.last_mut() {
         last.link = console.page(if kind.treatment().source == Source::Check { "/system" } else { "/" });
     }
-    (waybill_operations::owed::kinds::headline(kind), paragraphs)
+    (waybill_operations::attention::kinds::headline(kind), paragraphs)
 }
 
 pub(super) fn partner(file: &IncidentFile) -> String {

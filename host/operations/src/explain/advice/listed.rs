@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use waybill_rules::job::model::Job;
-use waybill_store::owed::problems::FileState;
+use waybill_store::attention::problems::FileState;
 use waybill_store::rows::figures::{RefusalFigure, RefusalSum};
 use waybill_store::{self as store, Pool};
 

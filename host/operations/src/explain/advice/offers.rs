@@ -85,7 +85,7 @@ impl Plans<'_> {
 
     fn watch(&self) -> Option<Step> {
         let (job, delivery) = (&self.record.job, self.record.delivery());
-        let goes_on = matches!(delivery.state, DeliveryState::UnderWay | DeliveryState::AwaitsStandingOrder);
+        let goes_on = matches!(delivery.state, DeliveryState::UnderWay | DeliveryState::AwaitsAutomaticRetry);
         let wait = |text| Step::new(Action::Watch(job.into()), text);
         match job.status {
             Status::Running if job.stop_request.is_some() => Some(wait("Wait.").then(Consequence::EndsStopped)),
@@ -300,7 +300,7 @@ impl Plans<'_> {
             }
             Status::Queued => Some(cancel("Cancel it.").then(Consequence::CanceledUnlessClaimed)),
             Status::Running if job.stop_request.is_none() => Some(cancel("Stop it.").then(Consequence::StopsIfInTime)),
-            _ => (self.record.recorded_state() == DeliveryState::AwaitsStandingOrder).then(|| {
+            _ => (self.record.recorded_state() == DeliveryState::AwaitsAutomaticRetry).then(|| {
                 let deciding = Action::Cancel(self.record.deciding_job().into());
                 Step::new(
                     deciding,
@@ -314,8 +314,8 @@ impl Plans<'_> {
     pub(super) fn unblock(&self) -> Option<Step> {
         let action = match self.give_up.clone().filter(|_| self.record.holds_up())? {
             Ok(action @ Action::GiveUp { has_rows: true, .. }) => action,
-            Ok(_) => Action::ReleaseTurn { job: self.job(), is_unknown: false },
-            Err(Obstacle::UnknownAndBlocking) => Action::ReleaseTurn { job: self.job(), is_unknown: true },
+            Ok(_) => Action::ReleasePosition { job: self.job(), is_unknown: false },
+            Err(Obstacle::UnknownAndBlocking) => Action::ReleasePosition { job: self.job(), is_unknown: true },
             Err(_) => return None,
         };
         let instruction = "Unblock the later jobs. You cannot retry this one afterward. If it has a serial number, the \

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use waybill_rules::job::status::Status;
 use waybill_rules::policy::Conditions;
 use waybill_rules::rows::SendRule;
-use waybill_store::owed::problems::FileState;
+use waybill_store::attention::problems::FileState;
 use waybill_store::rows::of_job::{self, FateOfRows, LaterDelivery, RowsOfJob, RowsOfQuery};
 use waybill_store::rows::owed::WhyOwed;
 use waybill_store::{Pool, StoreError};
@@ -30,7 +30,7 @@ pub(crate) async fn read(pool: &Pool, jobs: &[(Uuid, &Conditions)]) -> Result<Ha
         let wanted = jobs.iter().filter(|(_, conditions)| conditions.keyed.queries.is_empty() != is_keyed);
         wanted.map(|(id, _)| *id).collect()
     };
-    let wanted = [ids(true), of_job::with_debts(pool, &ids(false)).await?].concat();
+    let wanted = [ids(true), of_job::with_owed_rows(pool, &ids(false)).await?].concat();
     let rows = try_join_all(wanted.iter().map(|id| of_job::read(pool, *id))).await?;
     Ok(wanted.into_iter().zip(rows).collect())
 }

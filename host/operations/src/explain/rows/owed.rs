@@ -5,7 +5,7 @@ use waybill_rules::job::status::Status;
 use waybill_rules::rows::KeyedQuery;
 use waybill_rules::verbs::Refusal;
 use waybill_store::answers::summaries::Standing;
-use waybill_store::owed::problems::FileState;
+use waybill_store::attention::problems::FileState;
 use waybill_store::rows::of_job::{FateOfRows, OwedByDelivery, RowsOfJob};
 use waybill_store::rows::owed::WhyOwed;
 

@@ -12,7 +12,7 @@ use waybill_rules::file_set::FileSet;
 use waybill_rules::job::model::Job;
 use waybill_rules::job::status::Status;
 use waybill_rules::verbs::{self, Closing, Delivery, Effect, GiveUp, Obstacle, RowsDecision, Step};
-use waybill_store::owed::problems;
+use waybill_store::attention::problems;
 use waybill_store::{self as store, Pool};
 
 pub use self::text::{refusal, serial_after, unexplained};

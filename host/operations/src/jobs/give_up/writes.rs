@@ -7,8 +7,8 @@ use std::time::Duration;
 use waybill_rules::ids::TenantId;
 use waybill_rules::job::status::Status;
 use waybill_rules::verbs::{Closing, Refusal, RowsDecision};
+use waybill_store::attention::problems::{self, DismissalOutcome, FileState};
 use waybill_store::order::{self, ReleasedSerial};
-use waybill_store::owed::problems::{self, DismissalOutcome, FileState};
 use waybill_store::rows::decisions;
 use waybill_store::{self as store, Pool, kept_files};
 
@@ -51,7 +51,7 @@ pub(super) async fn carry_out(
     }
     let set = store::job_conditions(pool, job.id).await?.set;
     let whole = JobRef { id: set.and_then(|set| set.files.last().map(|file| file.job)).unwrap_or(job.id), ..job };
-    let released = if closing.ends_delivery { order::release_turn(pool, whole.id, person.0).await? } else { None };
+    let released = if closing.ends_delivery { order::release_position(pool, whole.id, person.0).await? } else { None };
     if !closing.refused_files.is_empty() {
         Box::pin(write_off_refusals(pool, whole, closing, person)).await?;
     }

@@ -12,7 +12,7 @@ use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
 use crate::account::endpoint::SecretRef;
-use crate::account::written::{SettingFault, WrittenSecret};
+use crate::account::written::{SettingError, WrittenSecret};
 use crate::error::ConnectError;
 
 /// The object identifiers of keys on elliptic curves, and of the two curves, in DER.
@@ -118,7 +118,7 @@ pub(crate) enum Key {
 pub(crate) fn check_all(
     written: &BTreeMap<String, WrittenKey>,
     bundle: &Path,
-) -> Result<BTreeMap<String, KeySettings>, SettingFault> {
+) -> Result<BTreeMap<String, KeySettings>, SettingError> {
     let checked = written.iter().map(|(name, key)| {
         Ok((name.clone(), key.check(bundle).map_err(|fault| fault.within(name).within("request_keys"))?))
     });
@@ -126,21 +126,21 @@ pub(crate) fn check_all(
 }
 
 impl WrittenKey {
-    fn check(&self, bundle: &Path) -> Result<KeySettings, SettingFault> {
+    fn check(&self, bundle: &Path) -> Result<KeySettings, SettingError> {
         let secret = WrittenSecret::new(self.key_file.as_deref(), self.key_env.as_deref()).key("key", bundle)?;
-        let secret = secret.ok_or_else(|| SettingFault::new("", "the key is missing: set key_file or key_env"))?;
+        let secret = secret.ok_or_else(|| SettingError::new("", "the key is missing: set key_file or key_env"))?;
         for (key, is_set) in [
             ("encoding", self.encoding.is_some()),
             ("prefix", self.prefix.is_some()),
             ("derivation_steps", self.derivation_steps.is_some()),
         ] {
             if is_set && !matches!(self.algorithm.family(), Family::Hmac(_)) {
-                return Err(SettingFault::new(key, format!("`{key}` is only for an HMAC key; remove it")));
+                return Err(SettingError::new(key, format!("`{key}` is only for an HMAC key; remove it")));
             }
         }
         if self.prefix.is_some() && self.derivation_steps.is_none() {
             let what = "a key with a `prefix` needs `derivation_steps`; for AWS's SigV4, set it to 4";
-            return Err(SettingFault::new("prefix", what));
+            return Err(SettingError::new("prefix", what));
         }
         Ok(KeySettings {
             algorithm: self.algorithm,

@@ -80,7 +80,7 @@ pub async fn recover(world: &World, dice: &mut StdRng, has_lost_a_journal: bool)
         anyhow::ensure!(ran.json()["is_blocked"].is_boolean(), "{}", ran.said);
     }
     world.sets.commits_were_lost();
-    if must_ask { accept_loss(world, dice).await } else { world.give_standing_orders().await }
+    if must_ask { accept_loss(world, dice).await } else { world.set_automatic_retries().await }
 }
 
 /// Asks the partner about what no journal has.
@@ -114,7 +114,7 @@ async fn accept_loss(world: &World, dice: &mut StdRng) -> anyhow::Result<()> {
     Pieces::commits_were_lost(world)?;
     world.answers.commits_were_lost(world, dice)?;
     schedule::resume(world).await?;
-    world.give_standing_orders().await?;
+    world.set_automatic_retries().await?;
     let counter = world.api.get(&format!("destinations/{}/serial", DESTINATIONS[2])).await?;
     let ours = counter["last"].as_u64();
     // Every job whose file the partner has is settled by now, so a file with an open job's number belongs to another job.

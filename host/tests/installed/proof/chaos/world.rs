@@ -95,10 +95,10 @@ impl World {
             is_over,
             acme,
         };
-        world.give_standing_orders().await.map(|()| (world, machines))
+        world.set_automatic_retries().await.map(|()| (world, machines))
     }
 
-    pub async fn give_standing_orders(&self) -> anyhow::Result<()> {
+    pub async fn set_automatic_retries(&self) -> anyhow::Result<()> {
         for name in DESTINATIONS {
             let order = json!({ "times": 3, "reason": "hosts die" });
             self.api.insist(&format!("PUT destinations/{name}/standing-order"), &order).await?;
