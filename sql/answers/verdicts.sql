@@ -249,6 +249,11 @@ BEGIN
         PERFORM announce_contradiction(job.id, CASE updated.result
             WHEN 'refused' THEN 'The partner refused a delivery that is recorded as Completed.'
             ELSE 'The partner has answered a delivery that is recorded as Failed.' END, updated.result = 'refused');
+    -- A person's statement counts at once, because a destination that is disabled or unreachable gets no checks.
+    ELSIF job.status = 'Completed' AND updated.result = 'refused' AND earlier.result IS DISTINCT FROM 'refused'
+       AND answers_added_by(of_job) IS NOT NULL
+    THEN
+        PERFORM announce_contradiction(job.id, 'The partner refused this file.', true);
     END IF;
     PERFORM announce(
         'job.answered', job.tenant_id, job.destination_id, job.id,

@@ -22,7 +22,7 @@ DECLARE
     ended record;
     problem problems;
 BEGIN
-    -- A delivery's state depends on its owed rows, so first update the ledgers (`ledgers`) that may have any
+    -- A delivery's state depends on its owed rows, so first update the ledgers that may have any
     -- (`has_owed_rows`).
     PERFORM update_owed_rows(id)
     FROM (

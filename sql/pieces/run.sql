@@ -255,7 +255,12 @@ BEGIN
     END IF;
     IF described IS NOT NULL THEN
         pieces := jsonb_build_object(
-            'problem', described #> '{problems,0,state}',
+            'problem', (
+                SELECT piece ->> 'state'
+                FROM jsonb_array_elements(described -> 'problems') AS piece
+                ORDER BY array_position('{contradicted, failed, rejected, overdue, unknown}', piece ->> 'state')
+                LIMIT 1
+            ),
             'are_under_way', described -> 'under_way' <> '0',
             'owe_rows', looks_finished AND pieces_owe_rows(run),
             'has_given_up', looks_finished AND (

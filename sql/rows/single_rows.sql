@@ -88,6 +88,6 @@ BEGIN
     );
 END $$;
 COMMENT ON FUNCTION describe_row IS
-    'Returns the id of the ledger that has a row (as `record`), whether the row is withdrawn, why it is owed if it is, '
+    'Returns the id of the ledger that has a row, whether the row is withdrawn, why it is owed if it is, '
     'and the first 200 findings about it in the partner''s answers.';
 GRANT EXECUTE ON FUNCTION describe_row TO waybill_api;

@@ -35,6 +35,14 @@ BEGIN
       -- settle them.
       AND status = coalesce(checked_status, status)
       AND NOT was_misread(of_job, event_detail)
+      -- A check finds the refusal again that was announced with its verdict. That must not reopen what a person has
+      -- decided since.
+      AND NOT (is_refusal AND EXISTS (
+          SELECT FROM job_answers AS verdict
+          JOIN events AS earlier ON earlier.job_id = of_job AND earlier.type = 'job.contradicted'
+          WHERE verdict.job_id = of_job AND verdict.result = 'refused' AND earlier.recorded_at >= verdict.raised_at
+            AND earlier.detail @> (event_detail - 'delivery_key' - 'why') AND checked_status IS NOT NULL
+      ))
       AND (
           may_repeat
           OR NOT EXISTS (

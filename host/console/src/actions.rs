@@ -304,6 +304,6 @@ fn first_lines(visit: &Visit<'_>, lines: Option<&[String]>, has_more: bool, note
                 @if has_more { span.faint { "…" } }
             }
         }
-        @for note in notes { small { (prose(visit, note)) } }
+        @for note in notes { small { (prose(&visit.mentioning(Mention::in_warning(note)), note)) } }
     }
 }

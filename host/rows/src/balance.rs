@@ -1,4 +1,4 @@
-//! A balance compares the ledger (a [`Record`]) with the source, to find rows that were missed.
+//! A balance compares the ledger with the source, to find rows that were missed.
 //!
 //! It runs the query twice in one snapshot: with the watermark that the next job would get, and with an earlier one,
 //! the horizon. A row that only the second run returns, and that no file has, would never be sent by a regular job. If

@@ -87,7 +87,7 @@ impl RowTaker for EveryRow {
     }
 }
 
-/// Lets through the rows that the ledger with the id `record` considers due.
+/// Lets through the rows that the ledger considers due.
 struct DueRows {
     pool: Pool,
     ledger: i32,

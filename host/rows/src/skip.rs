@@ -1,5 +1,5 @@
 //! Carries out `waybill row skip`: marks the rows that a query returns now, or only those whose keys a person has
-//! named, as already sent. No file is built. A [`Record`] is the ledger of one query.
+//! named, as already sent. No file is built.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Reads the values of single rows, to show them to people who decide about the rows. The ledger (a [`Record`]) stores
+//! Reads the values of single rows, to show them to people who decide about the rows. The ledger stores
 //! only digests, so the values come from a kept file's rows or from running the query again.
 
 use std::collections::{BTreeMap, HashSet};

@@ -61,6 +61,11 @@ pub enum RunStep {
 }
 
 impl Pieces {
+    /// True if a piece is on its way, or more are going to be built.
+    pub fn can_send_more(&self) -> bool {
+        self.under_way > 0 || self.next == Some(RunStep::Build)
+    }
+
     /// For example "4,998 of 5,000 delivered".
     pub fn in_short(&self) -> String {
         format!("{} of {} delivered", grouped(self.delivered), grouped(self.total))

@@ -180,9 +180,9 @@ impl RowsWait {
         !matches!(self, Self::Restored | Self::EarlierFiles | Self::FirstFile)
     }
 
-    /// The cause, and the commands that end the wait.
+    /// The cause, and the commands that end the wait, with a placeholder for the destination.
     pub fn sentence(self) -> String {
-        format!("{} {}", self.cause(), self.hint())
+        format!("{} {}", self.cause(), self.hint("NAME"))
     }
 
     pub const fn cause(self) -> &'static str {
@@ -226,26 +226,26 @@ impl RowsWait {
         }
     }
 
-    pub const fn hint(self) -> &'static str {
+    /// `name` is how a command names the destination.
+    pub fn hint(self, name: &str) -> String {
+        let resume = format!("waybill partner resume {name}");
         match self {
-            Self::Restored => {
+            Self::Restored => format!(
                 "If `waybill database recover` and the partner's answers do not fill the gap, add those rows with \
-                 `waybill row skip --keys`, then run `waybill partner resume NAME --rows-complete`."
-            }
+                 `waybill row skip --keys`, then run `{resume} --rows-complete`."
+            ),
             Self::EarlierFiles => {
-                "Add them with `waybill row skip --keys`, then run `waybill partner resume NAME --rows-complete`."
+                format!("Add them with `waybill row skip --keys`, then run `{resume} --rows-complete`.")
             }
-            Self::FirstFile => {
-                "To send those rows, run `waybill partner resume NAME --rows-complete --reason WHY`. If the partner \
-                 already has them, record them as sent with `waybill row skip NAME --all --reason WHY`, or only some \
-                 of them with `waybill row skip NAME --keys FILE --reason WHY`."
-            }
+            Self::FirstFile => format!(
+                "To send those rows, run `{resume} --rows-complete --reason WHY`. If the partner already has them, \
+                 record them as sent with `waybill row skip {name} --all --reason WHY`. If they have only some, list \
+                 those keys instead."
+            ),
             Self::OtherReceiver | Self::OtherSource | Self::OtherKeyType | Self::Takeover => {
-                "Jobs wait for `waybill partner resume NAME --answer yes|no`."
+                format!("Jobs wait for `{resume} --answer yes|no`.")
             }
-            Self::Purged => {
-                "Jobs wait for `waybill partner resume NAME --answer yes|no`, or until the change is undone."
-            }
+            Self::Purged => format!("Jobs wait for `{resume} --answer yes|no`, or until the change is undone."),
         }
     }
 }

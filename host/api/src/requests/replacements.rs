@@ -223,6 +223,7 @@ impl Operation for SetAutomaticRetry {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "OrderInForce")]
 pub struct ActiveAutomaticRetry {
     pub id: Option<i64>,
     pub order: Option<store::AutomaticRetry>,
@@ -256,7 +257,7 @@ async fn active_automatic_retry(
             ),
         )
     } else {
-        ("ActiveVersion", sentence)
+        ("InForce", sentence)
     };
     Ok(Done::new(outcome, sentence, ActiveAutomaticRetry { id: Some(id), order: Some(order) }))
 }

@@ -15,7 +15,7 @@ use crate::requests::attention::DismissJobs;
 use crate::requests::fields::Done;
 
 const LIMITS: &str = "Single rows can be given up only while they are refused, invalid or otherwise owed by this \
-    delivery, and in no file that can still be sent.";
+    delivery, and in no file that can still be sent. A failed file can be, so retry it or give it up first.";
 
 impl GiveUp {
     /// Returns `None` if the rows are all that is left of a wholly refused file. That file is given up as usual, which

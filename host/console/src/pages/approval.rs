@@ -4,6 +4,7 @@
 use maud::{Html, html};
 use serde_json::json;
 use waybill_api::requests::kept_files::PreviewKeptFile;
+use waybill_operations::explain::Mention;
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::jobs::kept::{Comparison, Previews, RowChangeKind, RowChanges, caption};
 use waybill_operations::text::row_words::money;
@@ -138,7 +139,7 @@ pub(super) fn total(visit: &Visit<'_>, comparison: &Comparison) -> Html {
 }
 
 fn warnings(visit: &Visit<'_>, comparison: &Comparison) -> Html {
-    html! { @if comparison.is_unusual { p.note.warn { b { "This file is unusual. " } (prose(visit, &comparison.warnings.join(" "))) } } }
+    html! { @if comparison.is_unusual { p.note.warn { b { "This file is unusual. " } (prose(&visit.mentioning(comparison.warnings.iter().filter_map(|warning| Mention::in_warning(warning))), &comparison.warnings.join(" "))) } } }
 }
 
 /// Amounts in different currencies cannot be compared, so each sum has bars of its own.

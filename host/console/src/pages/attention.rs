@@ -13,7 +13,7 @@ use waybill_operations::explain::Mention;
 use waybill_rules::attention::AttentionKind;
 use waybill_store::health::Concern;
 
-use super::job_actions::{dismiss, in_a_row};
+use super::job_actions::{dismiss, in_a_row, rarely_needed};
 use crate::visit::{Result, Visit};
 use crate::widgets::days::state_badge;
 use crate::widgets::form::Form;
@@ -70,7 +70,8 @@ fn form_without_job(about: About<'_>) -> Option<Form> {
         About::File(missing) => Some(dismiss(missing.id)),
         About::Concern(Concern { kind: AttentionKind::NeedsAttention, destination, .. }) => Some(
             Form::new::<Resume>("Resume", json!({ "destination": destination }))
-                .means("Fix the cause first. Waiting jobs are retried as soon as you resume."),
+                .means("Fix the cause first. Waiting jobs are retried as soon as you resume.")
+                .with(rarely_needed(&super::rows::anyway())),
         ),
         About::Check(check) if page_of_check(check).is_none() => Some(
             Form::new::<SnoozeFindings>("Snooze", json!({ "check": check }))

@@ -243,7 +243,7 @@ fn decision(form: Form) -> Form {
 }
 
 /// The script unfolds these fields if the form's plan asks for one, or is refused.
-fn rarely_needed(fields: &Html) -> Html {
+pub(super) fn rarely_needed(fields: &Html) -> Html {
     html! { details { summary { "More options" } div.fields { (fields) } } }
 }
 
@@ -302,8 +302,8 @@ fn form(page: &Offer<'_>, action: &Action, is_held: bool) -> Option<Form> {
                 form.with(optional("delivery_key", "text", "Delivery key", "Leave blank to generate one."))
             }
         }
-        Action::EnableDestination { destination, .. } => Form::new::<Resume>("Resume", json!({ "destination": destination })).reason(),
-        Action::ResumeDestination { destination, .. } => Form::new::<Resume>("Resume", json!({ "destination": destination })),
+        Action::EnableDestination { destination, .. } => Form::new::<Resume>("Resume", json!({ "destination": destination })).reason().with(rarely_needed(&super::rows::anyway())),
+        Action::ResumeDestination { destination, .. } => Form::new::<Resume>("Resume", json!({ "destination": destination })).with(rarely_needed(&super::rows::anyway())),
         Action::Reconcile { job, attempt, outcome } => {
             decision(Form::new::<Settle>(&format!("Settle as {}", said(outcome)), json!({ "job": job.id, "attempt": attempt, "outcome": outcome })))
         }

@@ -6,6 +6,7 @@ use uuid::Uuid;
 use waybill_api::requests::holds::ApproveJob;
 use waybill_api::requests::kept_files::{DownloadKeptFile, PreviewKeptFile, RemoveKeptFile};
 use waybill_api::verbs::Resend;
+use waybill_operations::explain::Mention;
 use waybill_operations::jobs::JobSummary;
 use waybill_operations::jobs::kept::KeptFileSummary;
 use waybill_operations::text::words::sentence;
@@ -65,7 +66,7 @@ pub(super) fn approval(
     Form::new::<ApproveJob>("Approve", json!({ "job": job, "checksum": checksum }))
         .with(html! {
             @if let Some(comparison) = shown.comparison.as_ref().filter(|_| !files.is_empty()) { (super::approval::total(visit, comparison)) }
-            @else if let Some(why) = files.last().and_then(|file| file.waits_because.as_ref()) { p.note.warn { (prose(visit, why)) } }
+            @else if let Some(why) = files.last().and_then(|file| file.waits_because.as_ref()) { p.note.warn { (prose(&visit.mentioning(Mention::in_warning(why)), why)) } }
             dl {
                 @for file in files { dt { "File" } dd { code { (file.name) } small { (file.size()) } } }
             }

@@ -188,7 +188,7 @@ fn of_concern(kind: &AttentionKind) -> Option<Texts> {
                      the rows they received, and add the keys of rows that you wrote off (`waybill partner show` counts \
                      those). Record them with `waybill row skip DESTINATION --keys FILE`, then run `waybill partner \
                      resume DESTINATION --rows-complete --reason WHY`. If the ledger is new and the partner has none of \
-                     the rows, only resume.",
+                     the rows, skip none, and only confirm the ledger with that last step.",
         },
         AttentionKind::RowsQuestion => Texts {
             badge: "Jobs wait",

@@ -249,11 +249,6 @@ impl DestinationStatus {
                 .contains(&self.how.as_str())
     }
 
-    /// Returns [`Self::next`], unless the text `said` already contains that command.
-    pub fn next_after(&self, said: &str) -> Option<&String> {
-        self.next.as_ref().filter(|next| !said.contains(next.as_str()))
-    }
-
     /// The status of a destination whose `destinations.toml` cannot be read.
     fn unread(bundle: &ExaminedBundle, state: &DestinationState, hosts: &RefusedChanges) -> Self {
         let why =

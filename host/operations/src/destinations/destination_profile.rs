@@ -172,7 +172,7 @@ impl DestinationProfile {
 
     /// What a person must confirm before its jobs continue, with the facts behind it.
     pub fn rows_question(&self) -> Option<String> {
-        Some(format!("{} {}", self.cause_of_rows_wait()?, self.rows_wait?.hint()))
+        Some(format!("{} {}", self.cause_of_rows_wait()?, self.rows_wait?.hint(&self.summary.name)))
     }
 
     /// The same without the commands that end the wait.

@@ -266,6 +266,7 @@ impl Record {
             is_single_failure: job.status == Status::Failed && conditions.piece_of.is_none(),
             has_only_pieces: conditions.pieces.is_some() && job.status != Status::Failed,
             is_superseded: kept_file::is_superseded(job, conditions),
+            has_later_copy: conditions.resends.is_none() && self.unrefused_copy.is_some(),
             cannot_be_built: conditions.cannot_be_built(),
             is_barred: conditions.bars_replacement().is_some(),
             is_barred_if_rebuilt: Conditions { replacement_has_file: false, ..conditions.clone() }

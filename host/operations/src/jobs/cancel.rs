@@ -71,11 +71,13 @@ pub async fn cancel(pool: &Pool, job: JobRef, request: &CancelRequest) -> Result
     let own = if let Some(pieces) = conditions.pieces {
         delivery.may_be_sent |= pieces.has_begun;
         let effect = if matches!(recorded.found_status, Status::Queued | Status::Running | Status::Failed) {
-            "The unsent pieces are canceled, and their rows go into the next run."
+            "Any pieces that were still waiting are canceled, and their rows go into the next run."
         } else {
             "The run had already ended."
         };
-        format!("{effect} {}", pieces.progress())
+        let failed =
+            if pieces.failed > 0 { " A failed piece keeps its rows until you retry it or give it up." } else { "" };
+        format!("{effect}{failed} {}", pieces.progress())
     } else if outcome == CancellationOutcome::AlreadyEnded && delivery.out_of_standing_orders {
         format!("The job had already ended as {}.", recorded.found_status)
     } else {

@@ -93,7 +93,7 @@ fn in_words(
                 .filter(|revision| *revision > 0)
                 .map(|revision| ("in database", format!("revision {revision}"))),
         );
-        lines.extend(stands.next_after(&why).map(|next| ("after a fix", next.clone())));
+        lines.extend(stands.next.iter().map(|next| ("after a fix", next.clone())));
         for (label, value) in lines.into_iter().filter(|(_, value)| !value.is_empty()) {
             text += &format!("  {label:11}  {value}\n");
         }

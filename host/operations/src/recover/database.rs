@@ -235,7 +235,7 @@ fn line_of_rows(rows: &RowsInHold) -> AutomationLine {
     let text = match rows.waits_because {
         None => format!("The ledger of {destination} needs no confirmation."),
         Some(why) if why.is_question() || why == RowsWait::FirstFile => {
-            format!("The ledger of {destination} needs confirmation. {}", why.sentence())
+            format!("The ledger of {destination} needs confirmation. {} {}", why.cause(), why.hint(destination))
         }
         Some(why) => {
             let lacking = if why == RowsWait::Restored {
@@ -293,7 +293,7 @@ pub async fn warnings(pool: &Pool, acceptance: &LossAcceptance) -> Result<String
 pub async fn accept(pool: &Pool, acceptance: LossAcceptance) -> Result<String, OperationError> {
     let (about, later) = match acceptance.of {
         LossOf::Job(job) => (format!("job {job}"), ""),
-        LossOf::All { in_advance: standing } => ("all jobs".to_owned(), if standing { " and later ones" } else { "" }),
+        LossOf::All { in_advance } => ("all jobs".to_owned(), if in_advance { " and later ones" } else { "" }),
     };
     let interrupted = match (acceptance.fences_intact, &acceptance.of) {
         (true, LossOf::Job(_)) => "Interrupted deliveries without a recorded publish count as not delivered.",

@@ -201,7 +201,7 @@ fn unsent(subject: &str, facts: &RowFacts) -> String {
         None if facts.is_withdrawn => "It has left the query, and is sent if it comes back.".to_owned(),
         None => "It is owed, and goes into the next file if the query returns it.".to_owned(),
     };
-    format!("{subject} has not been in any file yet. {why}")
+    format!("{subject} has not been sent yet. {why}")
 }
 
 /// Says what a search can find, and since when.

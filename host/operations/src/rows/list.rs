@@ -283,9 +283,9 @@ impl Scope<'_> {
             }
             let sent_at = row.job.and_then(|job| jobs.get(&job)?.sent_at).filter(|_| row.why_owed.is_none());
             row.at = sent_at.or(row.at);
-            if let Some(ledger) = row.job.zip(row.id).and_then(|(job, id)| unmatched.about(JobId(job), id)) {
+            if let Some(record) = row.job.zip(row.id).and_then(|(job, id)| unmatched.about(JobId(job), id)) {
                 let what =
-                    if ledger.is_possible_return { "a possible return" } else { "an answer that may be about it" };
+                    if record.is_possible_return { "a possible return" } else { "an answer that may be about it" };
                 row.outcome = RowOutcome::NeedsDecision;
                 row.status = format!("{}, but {what} awaits a decision", row.status);
                 row.doubts.push(format!("{what} awaits a decision"));

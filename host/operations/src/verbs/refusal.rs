@@ -39,6 +39,11 @@ async fn worded(pool: &Pool, why: Obstacle, record: &Record) -> Result<Operation
         | Obstacle::NotKept
         | Obstacle::RowsNotResendable
         | Obstacle::CopyOutdated => not_created(why, job.into()),
+        Obstacle::Retired => {
+            let resume = Action::EnableDestination { tenant: job.tenant, destination: job.destination };
+            Message::new("The destination is retired, and accepts no new jobs. To send to it again, first resume it: ")
+                .action(resume)
+        }
         Obstacle::Barred => barred(conditions),
         Obstacle::NeedsDecision => {
             explained(format!("{} Nothing was created.", record.risk_of_replacing().unwrap_or(text)))

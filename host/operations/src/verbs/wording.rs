@@ -2,7 +2,7 @@
 
 use waybill_rules::verbs::{Effect, Obstacle, Plan, Rows, Step};
 
-use crate::actions::action::Input;
+use crate::actions::action::{Action, Input};
 use crate::actions::message::Message;
 use crate::answers::standing::AFTER_A_LOSS;
 use crate::error::{OperationError, RefusalKind};
@@ -36,6 +36,11 @@ pub fn lines(plan: &Plan) -> Vec<String> {
     let mut lines: Vec<_> = plan
         .steps
         .iter()
+        // To a person, enabling a destination and resuming it are one step.
+        .filter(|one| {
+            one.effect != Effect::Resume
+                || !plan.steps.iter().any(|other| other.effect == Effect::Enable && other.subject == one.subject)
+        })
         .take(MOST_LINES)
         .map(|one| format!("{}: {}", quoted(&one.name, 200), step(plan, one)))
         .collect();
@@ -262,6 +267,10 @@ pub const fn obstacle(why: Obstacle) -> &'static str {
             "This file cannot be resent, because a newer version of one of its rows has been sent since. To send the \
              current versions of its rows, use `waybill row resend`."
         }
+        Obstacle::CopyCounts => {
+            "A resend of this file has arrived or may still arrive, and the partner has not refused it, so they would \
+             get it twice. If they lack that copy too, settle the resend as not delivered, or cancel it."
+        }
         Obstacle::CopyOpen => "An earlier resend of this file is not settled yet.",
         Obstacle::LossNotAccepted => {
             "The job is blocked by recovery mode. If the partner does not have its file, unblock it:"
@@ -280,8 +289,8 @@ pub const fn obstacle(why: Obstacle) -> &'static str {
         }
         Obstacle::NotKept => "The file is not stored, so it cannot be resent.",
         Obstacle::RowsNotResendable => {
-            "Rows can be resent only for a whole file or set that the partner has not refused, and whose rows still \
-             count as sent by it."
+            "Rows can be resent only if the query has a `row_key` that filters out sent rows, and only for a whole file \
+             or set that the partner has not refused, and whose rows still count as sent by it."
         }
     }
 }
@@ -316,7 +325,7 @@ pub fn obstacle_with_remedy(why: Obstacle) -> Message {
 /// A refusal with the code of this obstacle.
 pub fn refused(why: Obstacle, message: Message) -> OperationError {
     let code = match why {
-        Obstacle::Retired => return crate::destinations::retirement::refusal(),
+        Obstacle::Retired => "Retired",
         Obstacle::OnlyRefusal => return OperationError::refused(RefusalKind::Forbidden, "Forbidden", message),
         Obstacle::RefusalNotListed => return OperationError::try_again("Busy", message),
         Obstacle::OutcomeUnknown | Obstacle::UnknownAndBlocking => "OutcomeUnknown",
@@ -346,7 +355,7 @@ pub fn refused(why: Obstacle, message: Message) -> OperationError {
             "PartlyAccepted"
         }
         Obstacle::ReadDifferently => "ReadDifferently",
-        Obstacle::OtherCopy => "OtherCopy",
+        Obstacle::OtherCopy | Obstacle::CopyCounts => "OtherCopy",
         Obstacle::NeedsDecision => "NeedsDecision",
         Obstacle::CannotOverwrite => "CannotOverwrite",
         Obstacle::FileStillThere => "FileStillThere",
@@ -368,6 +377,7 @@ pub fn refused(why: Obstacle, message: Message) -> OperationError {
 /// Says why nothing was done, and then what has become of the job.
 pub(super) fn refusal(why: Obstacle, story: &Story) -> OperationError {
     let is_whole = story.recommended.is_none()
+        && story.next.iter().any(|step| matches!(step.action, Some(Action::Resend(_))))
         && story.answer.as_ref().is_none_or(|answer| !answer.kind.is_against())
         && story.standing.as_ref().is_none_or(|one| one.refused_rows == 0);
     let again = if why == Obstacle::Delivered && is_whole { " `waybill job resend` sends it once more." } else { "" };

@@ -196,7 +196,7 @@ impl WaitReason {
     /// The cause, and the commands that help. `name` is that of the job's destination.
     pub fn sentence(&self, name: &str) -> String {
         let hint = match self {
-            Self::Rows(wait) => wait.hint(),
+            Self::Rows(wait) => &wait.hint(name),
             Self::Unprotected { .. } => "See `waybill doctor` to find out which bundle is outdated or refused.",
             Self::SerialHeld => "See `waybill partner serial --help`.",
             Self::Sessions { is_reduced: true, .. } => &format!(

@@ -19,7 +19,7 @@ pub struct ListFacts {
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct PieceFacts {
-    /// The state of the piece that has needed attention for longest.
+    /// The worst state among the five pieces that have needed attention for longest.
     pub problem: Option<FileState>,
     pub are_under_way: bool,
     pub owe_rows: bool,

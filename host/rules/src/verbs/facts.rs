@@ -147,6 +147,8 @@ pub struct Replacing {
     pub has_only_pieces: bool,
     /// It is a resend, and a later resend has delivered the same file.
     pub is_superseded: bool,
+    /// It is the first copy of a file, and a resend has arrived or may still arrive, and is not refused.
+    pub has_later_copy: bool,
     /// It must be the bytes that were built before, as for a resend, a piece and the files of a set.
     pub cannot_be_built: bool,
     /// Later jobs have passed it, its set has ended, or its file is gone.

@@ -163,6 +163,8 @@ pub enum Obstacle {
     NotKept,
     /// A newer version of one of the file's rows has been sent since.
     CopyOutdated,
+    /// A resend of the file has arrived or may still arrive, and the partner has not refused it.
+    CopyCounts,
     RowsNotResendable,
 }
 

@@ -52,6 +52,7 @@ pub fn obstacle_to_replacing(file: &File, stated: Statements) -> Option<Obstacle
         (facts.has_only_pieces, Obstacle::HasPieces),
         (file.ending.is_purged, Obstacle::Purged),
         (facts.is_partly_accepted, Obstacle::PartlyAccepted),
+        (is_possible && facts.has_later_copy, Obstacle::CopyCounts),
         (stated.only_if_settled && facts.has_unknown_job, Obstacle::OutcomeUnknown),
         (stated.builds_anew && facts.cannot_be_built, Obstacle::CannotBeRebuilt),
         (facts.is_barred || (stated.builds_anew && facts.is_barred_if_rebuilt), Obstacle::Barred),

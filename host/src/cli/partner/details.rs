@@ -92,6 +92,9 @@ fn in_words(
     let of_query = |label: &str, name: &str| if has_one_query { label.to_owned() } else { format!("{label} ({name})") };
     let mut facts: Vec<(String, String)> = Vec::new();
     let mut fact = |label: &str, value: &str| facts.push((label.to_owned(), value.to_owned()));
+    if let Some(command) = &summary.next {
+        fact("After a fix", command);
+    }
     if let Some(question) = profile.rows_question() {
         fact("Jobs wait", &question);
     }

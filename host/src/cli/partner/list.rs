@@ -73,7 +73,7 @@ fn told(bundles: &[PartnerSummary], directory: &str) -> String {
             is_shortened |= stands != whole;
             let id = one.destination.to_string();
             table.add_row([bundle, &revision, &id, &one.name, &stands, &one.checked]);
-            below.extend(one.next_after(&stands).map(|next| format!("After fixing {}: {next}", one.name)));
+            below.extend(one.next.iter().map(|next| format!("After fixing {}: {next}", one.name)));
         }
         if listed.destinations.is_empty() {
             let status = if listed.problems.is_empty() { "only for other environments" } else { "refused" };

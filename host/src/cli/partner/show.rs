@@ -75,9 +75,7 @@ fn summary(details: &PartnerDetails) -> String {
         lines.push("Destinations in this bundle:".to_owned());
         lines.extend(statuses().map(|one| format!("  {}: {}", one.name, status_word(&one.how))));
     }
-    lines.extend(statuses().filter_map(|one| {
-        Some(format!("After fixing {}: {}", one.name, one.next_after(one.why.as_deref().unwrap_or_default())?))
-    }));
+    lines.extend(statuses().filter_map(|one| Some(format!("After fixing {}: {}", one.name, one.next.as_ref()?))));
     lines.join("\n")
 }
 

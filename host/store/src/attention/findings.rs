@@ -1,7 +1,4 @@
 //! Stores what the doctor's checks found when the watcher last ran them, and which findings people have snoozed.
-//!
-//! A snooze is called an acknowledgment here, after the table `snoozes`. It has nothing to do with a
-//! partner's acknowledgment of a file.
 
 use std::time::Duration;
 

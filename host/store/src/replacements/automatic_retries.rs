@@ -8,6 +8,7 @@ use crate::database::error::StoreError;
 use crate::database::pools::Pool;
 
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[schemars(rename = "StandingOrder")]
 pub struct AutomaticRetry {
     /// Most replacements of one delivery; 0 withdraws the order before.
     pub times: i32,

@@ -1,4 +1,4 @@
-//! Purges old rows from the ledgers (`ledgers`) of destinations that set `keep_rows`. It removes the entries of a
+//! Purges old rows from the ledgers of destinations that set `keep_rows`. It removes the entries of a
 //! batch, and keeps the batch itself.
 
 use super::owner::{OwnerSession, sort};

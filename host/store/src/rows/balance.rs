@@ -1,6 +1,6 @@
 //! The statements of a balance, which compares a ledger with what the source has now to find missed rows.
 //!
-//! A parameter named `record` is the id of a ledger, and `batch` identifies one balance of one query. Its horizon is
+//! A parameter named `batch` identifies one balance of one query. Its horizon is
 //! the earlier watermark with which it runs the query.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,6 @@
 //! Records a person's decisions about rows and ledgers, and reads what a dry run of such a decision reports.
 //!
-//! A parameter named `record` is the id of a ledger. `keys` are the digests of row keys, and `digests` those of the
+//! `keys` are the digests of row keys, and `digests` those of the
 //! rows' values. `by` is the person who decides.
 
 use sqlx::types::Json;

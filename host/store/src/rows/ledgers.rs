@@ -1,4 +1,4 @@
-//! Reads a tenant's ledgers (the table `ledgers`), and the history of single rows in them.
+//! Reads a tenant's ledgers, and the history of single rows in them.
 
 use serde::Deserialize;
 use uuid::Uuid;

@@ -1,8 +1,8 @@
 //! The statements that read and write the ledger, Waybill's list of sent and owed rows. Its rules are SQL functions
 //! (`sql/ledger/`, `sql/rows/`), because builds on all hosts share it.
 //!
-//! Each query with a row key has its own ledger. The table is `ledgers`, so a parameter named `record` is the id of
-//! a ledger. A batch is the rows of one query in one build, skip or balance. Rows are passed as `keys`, the digests of
+//! Each query with a row key has its own ledger.
+//! A batch is the rows of one query in one build, skip or balance. Rows are passed as `keys`, the digests of
 //! their row keys, and `digests`, the digests of their values.
 
 pub mod balance;

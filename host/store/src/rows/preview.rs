@@ -1,5 +1,4 @@
-//! Reads what a build would learn from a ledger, without locking or writing. A parameter named `record` is the id of a
-//! ledger.
+//! Reads what a build would learn from a ledger, without locking or writing.
 
 use sqlx::types::Json;
 use time::OffsetDateTime;

@@ -1,5 +1,5 @@
 //! Finds rows by columns other than their key, and reads the details of a single row. A search term is the digest of a
-//! column's name and value, and a field named `record` is the id of a ledger.
+//! column's name and value.
 
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;

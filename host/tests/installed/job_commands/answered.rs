@@ -195,7 +195,7 @@ async fn cli_01_a_destination_that_needs_attention_shows_the_command_that_resume
     db.explain(job)?.says(0, &["our key was refused", &command]);
     db.program("partner", &["list", "--tenant", &db.tenant.to_string()])?.says(0, &["needs attention", &command]);
     let listed: Value = db.program("partner", &["list", "--tenant", &db.tenant.to_string(), "--json"])?.only_json()?;
-    assert_eq!(listed[0]["next"], format!("{command} --tenant {} --as YOU", db.tenant));
+    assert_eq!(listed[0]["next"], format!("{command} --as YOU"));
     // This destination has no server that could be checked.
     db.program("partner", &["resume", &destination.to_string(), "--anyway"])?.says(0, &[]);
     let told = db.explain(job)?.says(0, &["free host"]);

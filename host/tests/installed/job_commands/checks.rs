@@ -1,7 +1,7 @@
 //! `waybill partner check`: it compares what a server hides, overwrites or misreports with what the contract relies on, and
 //! has the database check each query.
 
-use waybill_tests::in_process_host::{DESTINATION, TENANT};
+use waybill_tests::in_process_host::DESTINATION;
 use waybill_tests::sftp_server::{Action, Behaviour, Fault, HardLink, Listing, RenameOver, When};
 use waybill_tests::{InProcessHost, Plan, SftpServer, Sshd};
 
@@ -196,6 +196,6 @@ async fn del_05_a_missing_folder_is_named_and_acknowledgments_in_a_folder_of_the
     let command = "waybill partner resume acme\n";
     check(&host).await?.says(0, &["Agrees", "unreachable", "automatically in 3", command]);
     let json = waybill(&host, &["partner", "check", "acme", "--json"]).await?.only_json()?;
-    assert_eq!(json["next"], format!("waybill partner resume {DESTINATION} --tenant {TENANT} --as YOU"));
+    assert_eq!(json["next"], "waybill partner resume acme --as YOU");
     Ok(())
 }

@@ -115,6 +115,7 @@ async fn set_02_a_cancellation_stops_a_whole_set_or_none_of_it() -> anyhow::Resu
     at_upload_of(&acme, "half-orders.csv", Fault::Cut);
     let (half, next) = (acme.create("half"), acme.create("next"));
     acme.until("waybill job explain half", "half-orders.csv was not delivered").await?;
+    acme.run("waybill job explain half --full").says(0, &["job give-up"]).omits(&["job cancel"]);
     acme.run("waybill job cancel half").says(4, &["TooLate", "1 of 4 files", "only a part"]);
     acme.becomes(&half, "Rejected").await?;
     assert_eq!(["half", "half/1", "half/2"].map(|key| delivery_state(&acme, key)), ["partial", "delivered", "partial"]);

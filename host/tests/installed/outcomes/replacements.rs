@@ -134,7 +134,7 @@ async fn automatic_retries_cover_only_later_unsent_jobs_keep_to_their_limit_and_
     assert_eq!(shown["destination"].get("standing_order"), Some(&serde_json::Value::Null));
     let retry = "waybill job retry --destination acme";
     acme.run(&format!("{retry} --automatically 11 --reason flaky")).says(2, &["0..=10"]);
-    acme.run(&format!("{retry} --automatically 1 --reason flaky --as ida")).says(0, &["ActiveVersion"]);
+    acme.run(&format!("{retry} --automatically 1 --reason flaky --as ida")).says(0, &["InForce"]);
     let sent = acme.delivered("sent").await?;
     assert!(acme.server.collect("/sent.csv"));
     acme.ok(&format!("waybill job settle {sent} --outcome not-delivered --anyway {DECIDED}"));

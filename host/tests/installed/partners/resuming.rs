@@ -23,7 +23,7 @@ async fn destinations_that_share_a_source_try_its_password_once_and_resume_toget
     let _host = acme.serve(&names).await?;
     // The host's check of the queries logs in too. For three seconds after a successful login, builds log in without waiting
     // for each other.
-    acme.until("psql $DB -Atc 'SELECT count(*) FROM query_checks WHERE fault IS NULL'", "5").await?;
+    acme.until("psql $DB -Atc 'SELECT count(*) FROM query_checks WHERE error IS NULL'", "5").await?;
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     let send = "for name in one two three; do waybill job create --destination $name; done";
     source.sql("ALTER USER reader@'%' IDENTIFIED BY 'rotated'").await?;

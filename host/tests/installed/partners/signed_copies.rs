@@ -130,7 +130,7 @@ async fn a_late_host_stops_even_after_a_restore_and_a_rollback_needs_new_signatu
     acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql");
     let late = acme.start("WAYBILL_PARTNERS=late exec waybill serve")?;
     late.logs("the bundle is served").await?;
-    acme.ok("pg_dump --clean $DB >dump.sql");
+    acme.ok("pg_dump --clean --if-exists $DB >dump.sql");
     let host = acme.serve(&["acme"]).await?;
     late.logs(STOPPED).await?;
     recover(&acme);
@@ -139,7 +139,8 @@ async fn a_late_host_stops_even_after_a_restore_and_a_rollback_needs_new_signatu
     acme.run("waybill partner show acme").omits(&["refuse", "previous"]);
 
     // Running hosts tell a restored database again which copy is the newest, and which they have given up.
-    acme.ok("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql");
+    // Their statements can deadlock with those of the restore, which is then repeated.
+    acme.until("psql -q -v ON_ERROR_STOP=1 $DB -f dump.sql && echo 'all restored'", "all restored").await?;
     becomes_active(&acme, 2).await?;
     let serving =
         "psql $DB -Atc \"SELECT count(*) || ' outdated' FROM served_versions AS served JOIN destination_versions

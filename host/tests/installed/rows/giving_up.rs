@@ -3,7 +3,7 @@
 use waybill_tests::ApiHost;
 use waybill_tests::sftp_partner::{ANSWERS, KEEPS};
 
-use super::{DESTINATIONS, add, next_file, payments, sql, state};
+use super::{DESTINATIONS, add, ids, next_file, payments, sql, state};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn rows_that_were_paid_by_hand_are_not_paid_again_and_later_jobs_go_on() -> anyhow::Result<()> {
@@ -125,6 +125,40 @@ async fn refusing_one_copy_of_a_file_does_not_resend_its_rows_while_the_other_is
     acme.run("waybill row resend --job a --reason fixed").says(4, &["OtherCopy", "a/resend-1", "--anyway"]);
     acme.run("waybill row resend --job a --anyway --reason 'they have no copy'").says(0, &["2 rows"]);
     acme.run("waybill job explain a").says(0, &["waybill partner run acme"]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_refused_file_is_not_retried_while_its_resend_counts() -> anyhow::Result<()> {
+    let acme = payments(&[KEEPS], "once", "keep_files = '1d'").await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    acme.ok("waybill answer add --job a --result refused --reason phoned; waybill partner disable acme --reason wait");
+    acme.ok("waybill job resend a --name again.csv --reason asked");
+    acme.ok("waybill job explain a --full").omits(&["job retry"]);
+    acme.ok("waybill job settle a --outcome not-delivered --reason refused --evidence phoned");
+    let retry = "waybill job retry a --file-removed --reason fixed";
+    acme.run(retry).refuses(4, "OtherCopy");
+    acme.ok("waybill partner resume acme --reason ready");
+    acme.becomes("a/resend-1", "Completed").await?;
+    acme.run(retry).refuses(4, "OtherCopy");
+    acme.ok("waybill job explain a --full").omits(&["job retry", "job create"]);
+    assert_eq!((acme.publishes("a"), ids(&acme, "again")), (1, vec![1, 2]));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_recorded_refusal_needs_attention_without_a_check_and_the_later_check_reopens_nothing() -> anyhow::Result<()>
+{
+    let acme = payments(&[KEEPS], "once", "").await?;
+    let _host = acme.host().await?;
+    acme.delivered("a").await?;
+    acme.ok("waybill partner disable acme --reason wait; waybill answer add --job a --result refused --reason phoned");
+    acme.run("waybill status").says(4, &["The partner refused this file"]);
+    acme.ok("waybill job retry a --reason fixed; waybill partner resume acme --reason ready");
+    acme.until("psql $DB -Atc 'SELECT detail FROM export_attempt_events'", "statement.json").await?;
+    assert_eq!(next_file(&acme, "b").await?, [1, 2]);
+    acme.until("waybill status", "Closed. All its rows were delivered").await?.omits(&["Refused"]);
     Ok(())
 }
 

@@ -216,6 +216,7 @@ async fn the_key_of_a_retried_file_finds_its_rows() -> anyhow::Result<()> {
     let acme = ApiHost::of(bank("", "").await?, "").await?;
     acme.unsent("monday").await?;
     acme.ok("waybill job retry monday --reason fixed --wait");
-    assert_eq!(totals(&acme, "job:monday").0, 4);
+    refuse(&acme, "monday", "PART", &[(1, "AC04")]).await?;
+    assert_eq!(totals(&acme, "job:monday").0, 1);
     Ok(())
 }

@@ -352,3 +352,15 @@ async fn a_webhook_learns_which_order_was_delivered_unless_it_is_set_to_mask_pie
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_run_has_the_worst_state_of_its_pieces() -> anyhow::Result<()> {
+    let acme = warehouse().await?;
+    let _host = acme.host().await?;
+    acme.run(&format!("{RUN} mon")).says(0, &["3 of 3 delivered"]);
+    acme.ok("waybill answer add --job mon-p2 --result partly-accepted --reason phoned");
+    assert_eq!(acme.listed("mon")["file_state"], "rows_refused");
+    acme.ok(&format!("waybill job settle mon-p1 --outcome not-delivered --anyway {DECIDED}"));
+    assert_eq!(acme.listed("mon")["file_state"], "failed");
+    Ok(())
+}

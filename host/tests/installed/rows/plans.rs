@@ -113,7 +113,10 @@ async fn rows_that_were_refused_in_an_abandoned_set_still_need_a_decision() -> a
     answer(&acme, "rows", "file,row,result,reason\na-1.csv,1,refused,closed\na-2.csv,5,refused,closed\n").await?;
     acme.until("waybill status --json", "\"state\": \"rows_refused\"").await?;
 
-    acme.run("waybill job explain a/1").says(0, &["job retry a/1", "job give-up"]).omits(&["only part of the set"]);
+    acme.until("waybill job explain a/1", "job give-up")
+        .await?
+        .says(0, &["job retry a/1"])
+        .omits(&["only part of the set"]);
     acme.ok("waybill job retry a/1 --reason fixed");
     acme.delivered("b").await?;
     assert_eq!(ids(&acme, "b-1"), [1]);

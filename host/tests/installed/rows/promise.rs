@@ -116,7 +116,7 @@ async fn row_02_an_older_version_is_not_sent_again_and_a_bad_key_fails_the_build
     assert_eq!(next_file(&acme, "b").await?, [2]);
     acme.run("waybill job resend a --name again.csv --reason lost").refuses(4, "Outdated");
     acme.run("waybill job resend a --name again.csv --dry-run").refuses(4, "Outdated");
-    acme.ok("waybill job explain a --full").omits(&["waybill job resend"]);
+    acme.ok("waybill job explain a --full").omits(&["resend an identical copy"]);
     acme.ok("waybill job resend b --name again.csv --reason lost --wait");
 
     // Both rows with the duplicate key would be filtered out as already sent, but the build must still fail. The rows before

@@ -66,7 +66,7 @@ async fn giving_up_one_file_gives_up_the_set_and_resends_no_row_that_has_arrived
     acme.run("waybill partner balance acme").says(0, &["2 delivered", "2 unconfirmed"]);
     acme.until("waybill status", "Nothing needs attention").await?;
 
-    acme.explain("a").says(0, &["are unconfirmed", "with all its rows owed"]).omits(&["None of its rows"]);
+    acme.explain("a").says(0, &["are unconfirmed", "--rows all-owed"]).omits(&["None of its rows"]);
 
     // The partner says only now that they have discarded the first file.
     acme.ok("waybill job give-up a --rows all-owed --reason discarded");

@@ -61,7 +61,8 @@ async fn schedules_that_overlapped_before_the_upgrade_keep_running_and_need_atte
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../migrations/0131_schedule_defaults.sql");
     let migration = std::fs::read_to_string(file)?;
     let marking = migration.split(";\n").find(|statement| statement.contains("UPDATE schedules")).unwrap();
-    std::fs::write(acme.path("marking.sql"), marking)?;
+    // A later migration has renamed the column.
+    std::fs::write(acme.path("marking.sql"), marking.replace("in_force_since", "active_since"))?;
     acme.ok("psql -v ON_ERROR_STOP=1 $DB -f marking.sql");
 
     let _host = acme.host().await?;

@@ -1,6 +1,5 @@
 //! Lists every step that is possible now. This file has those that send nothing, and `sending` has the others.
 
-use waybill_rules::file_set::FileSet;
 use waybill_rules::job::status::{FailureReason, Status};
 use waybill_rules::keeping::ApprovalCause;
 use waybill_rules::verbs::{self, Obstacle};
@@ -109,7 +108,9 @@ impl Plans<'_> {
         let Record { job, conditions, changed_query, .. } = self.record;
         if let Some(changed) = changed_query {
             return Some(changed.approval(job));
-        } else if !conditions::awaits_approval(job, conditions) {
+        } else if !conditions::awaits_approval(job, conditions)
+            || conditions.file_to_approve().and(conditions.keyed.obstacle).is_some()
+        {
             return None;
         }
         let kept = conditions.file_to_approve();
@@ -288,13 +289,10 @@ impl Plans<'_> {
     fn cancel(&self) -> Option<Step> {
         let Record { job, conditions, .. } = self.record;
         let cancel = |text| Step::new(Action::Cancel(job.into()), text);
-        // Canceling a set that has begun would come too late, unless its next file has failed or awaits an approval.
-        let goes_on = |set: &FileSet| {
-            set.has_begun
-                && set.missing().is_some_and(|file| file.status != Status::Failed && !file.kept.awaits_approval)
-        };
         match job.status {
-            _ if conditions.set.as_ref().is_some_and(goes_on) => None,
+            // A set that has begun can only be given up.
+            _ if conditions.set.as_ref().is_some_and(|set| set.has_begun) => None,
+            _ if conditions.pieces.as_ref().is_some_and(|pieces| pieces.has_begun && !pieces.can_send_more()) => None,
             Status::Queued | Status::Running if self.facts.is_run => {
                 Some(cancel("Cancel the pieces that have not been sent. Their rows go into the next run."))
             }

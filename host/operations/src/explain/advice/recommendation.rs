@@ -289,6 +289,9 @@ impl Plans<'_> {
             (Ok(_), None) | (Err(Obstacle::Retired | Obstacle::OutcomeUnknown), _) => self.advise_retry(
                 "Fix the cause, then retry. The partner did not receive the file, so it cannot arrive twice.",
             ),
+            (Err(Obstacle::CopyCounts), _) => self.advise_giving_up(
+                "The file was resent, so do not retry this one. Give it up once the partner has that copy.",
+            ),
             (Err(_), _) if has_begun && self.record.withholds_rows() => {
                 self.advise_giving_up(file_set::REST_CAN_FOLLOW)
             }

@@ -98,7 +98,9 @@ impl Plans<'_> {
             && self.settle(Outcome::NotDelivered).is_some_and(|step| step.action.is_some())
             && family.holder(family.original(job).id).is_none_or(|retry| retry.id == job.id)
             && (job.replaces.is_none() || self.facts.named.replacing.accepts_retry)
-            && !(self.facts.is_retired || conditions.bars_replacement().is_some())
+            && !(self.facts.is_retired
+                || self.facts.named.replacing.has_later_copy
+                || conditions.bars_replacement().is_some())
     }
 
     /// True if the last check found no file of that name at the partner.
@@ -147,8 +149,8 @@ impl Plans<'_> {
             let step = Step::new(Action::Resend(self.job()), instruction);
             return Some(step.then(record.sends_changes().then_some(Consequence::OnlyWhileCurrent)));
         } else if record.can_resend_rows() && verbs::resend_rows(&self.facts, Rows::default(), false).is_ok() {
-            let instruction = "If the partner has lost the file, resend its rows with today's values, because the file \
-                 itself is not kept. If they have already processed it, they get the rows twice.";
+            let instruction = "If the partner has lost the file, resend its rows with today's values, because an \
+                 identical copy cannot be sent. If they have already processed it, they get the rows twice.";
             (Action::ResendRows(self.job()), instruction)
         } else {
             return None;
@@ -182,9 +184,15 @@ impl Plans<'_> {
             }
         };
         is_needed
+            && !self.facts.named.replacing.has_later_copy
             && (!conditions.cannot_be_built() || is_unsent_set)
             && (!self.facts.is_run || job.status == Status::Failed)
             && !(self.facts.is_retired || self.record.is_purged() || self.may_repeat_accepted_rows())
+    }
+
+    fn may_need_other_scope(&self) -> bool {
+        let has_scope = self.record.job.scope.as_object().is_some_and(|scope| !scope.is_empty());
+        has_scope || self.record.missing_parameter().is_some()
     }
 
     pub(super) fn create(&self) -> Option<Step> {
@@ -217,7 +225,7 @@ impl Plans<'_> {
                 "If the partner has lost the file, create a new job, because the file itself is not kept. The new file \
                  has today's data. If they have already processed the first one, they get its rows twice.",
             ),
-            _ if job.failure_reason == Some(FailureReason::BuildFailed) => {
+            _ if job.failure_reason == Some(FailureReason::BuildFailed) && self.may_need_other_scope() => {
                 Step::new(new_job(job, true), ANEW).when(Condition::AnotherScopeWanted)
             }
             None | Some("too_late" | "nothing_to_send") => {

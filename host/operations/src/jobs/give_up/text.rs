@@ -27,7 +27,8 @@ pub async fn refusal(pool: &Pool, why: Obstacle, found: &Record, facts: &Deliver
         (Obstacle::RowsRefused, _) => Message::new(format!("Nothing was changed. {text} ")).action(Action::Retry(job)),
         (Obstacle::RowsRetried, None) => {
             let rows = wording::rows(&facts.retried());
-            Message::new(format!("Nothing was changed, because the write-off would include {rows}. {text}"))
+            Message::new(format!("Nothing was changed, because the write-off would include {rows}. "))
+                .and(wording::obstacle_with_remedy(why))
         }
         (Obstacle::RowsWithdrawn, _) => {
             let withdrawn = found.rows.as_ref().and_then(|rows| row_words::withdrawn(rows.owed.withdrawn));
